@@ -84,7 +84,9 @@ impl Flags {
             retry_period: self.leader_elect_retry_period.unwrap_or(file.retry_period),
             name: self.leader_elect_resource_name.unwrap_or(file.name),
         };
-        check_election(&lead)?;
+        if lead.elect {
+            check_election(&lead)?;
+        }
         Ok(lead)
     }
 }

@@ -5,6 +5,7 @@ mod devices;
 mod kills;
 mod real;
 mod replay;
+mod settings;
 mod standalone;
 mod upstream;
 mod volumes;

@@ -88,11 +88,6 @@ impl Extensions {
         self.profiles.iter().find_map(|profile| profile.queues.as_ref())
     }
 
-    /// Whether the file has extenders. Only a running scheduler calls them.
-    pub fn has_extenders(&self) -> bool {
-        !self.extenders.is_empty()
-    }
-
     /// Whether a scheduler without these settings makes the same decisions.
     pub fn is_empty(&self) -> bool {
         self.extenders.is_empty() && self.profiles.iter().all(ProfileExtensions::is_empty)

@@ -151,7 +151,8 @@ pub fn read_extended(
 
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {
     let mut read = |name: &str, default: u64| {
-        let Some(text) = fields.text(name) else { return Duration::from_secs(default) };
+        // Go encodes an unset field as its zero value.
+        let Some(text) = fields.text(name).filter(|text| text != "0s") else { return Duration::from_secs(default) };
         duration(&text).unwrap_or_else(|why| {
             fields.invalid(name, format!("{text:?}"), &why);
             Duration::from_secs(default)
@@ -160,25 +161,26 @@ fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Dur
     let lease_duration = read("leaseDuration", 15);
     let renew_deadline = read("renewDeadline", 10);
     let retry_period = read("retryPeriod", 2);
-    if renew_deadline >= lease_duration {
+    let elect = fields.flag("leaderElect").unwrap_or(true);
+    if elect && renew_deadline >= lease_duration {
         let value = format!("{lease_duration:?}");
         fields.invalid("leaseDuration", value, "LeaseDuration must be greater than RenewDeadline");
     }
-    if retry_period >= renew_deadline {
+    if elect && retry_period >= renew_deadline {
         let value = format!("{renew_deadline:?}");
         fields.invalid("renewDeadline", value, "RenewDeadline must be greater than RetryPeriod");
     }
     for (name, only) in [("resourceLock", "leases"), ("resourceNamespace", "kube-system")] {
-        if let Some(value) = fields.text(name).filter(|value| value != only) {
+        if let Some(value) = fields.text(name).filter(|value| !value.is_empty() && value != only) {
             fields.invalid(name, format!("{value:?}"), &format!("must be {only:?}"));
         }
     }
     LeaderElection {
-        elect: fields.flag("leaderElect").unwrap_or(true),
+        elect,
         lease_duration,
         renew_deadline,
         retry_period,
-        name: fields.text("resourceName").unwrap_or_else(|| "kube-scheduler".into()),
+        name: fields.text("resourceName").filter(|name| !name.is_empty()).unwrap_or_else(|| "kube-scheduler".into()),
     }
 }
 
@@ -294,6 +296,16 @@ mod tests {
         assert!(read.leader_election.elect && read.kubeconfig.is_none());
         assert_eq!(read.leader_election.lease_duration, Duration::from_secs(15));
         assert_eq!(profile(json!({})), ProfileSettings::default());
+    }
+
+    #[test]
+    fn zero_values_of_the_election_are_its_defaults() {
+        let election = |fields| read(file(json!({"leaderElection": fields})), seconds).unwrap().leader_election;
+        assert_eq!(
+            election(json!({"leaseDuration": "0s", "resourceLock": "", "resourceName": ""})),
+            election(json!({}))
+        );
+        assert!(!election(json!({"leaderElect": false, "leaseDuration": "1s"})).elect);
     }
 
     #[test]

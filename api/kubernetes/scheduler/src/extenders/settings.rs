@@ -91,7 +91,7 @@ fn read_extender(mut fields: Fields<'_>, resources: &mut HashSet<String>) -> Opt
     target.options.insecure_skip_tls_verify |=
         fields.flag("enableHTTPS") == Some(true) && target.certificate_authority.is_empty();
     let path = fields.at("");
-    let endpoint = Endpoint::new(&target, timeout);
+    let endpoint = Endpoint::new(&target, timeout.max(DEFAULT_TIMEOUT));
     let endpoint = endpoint.map_err(|error| fields.say(format!("{}: {error}", path.trim_end_matches('.')))).ok()?;
     Some(Extender {
         endpoint,

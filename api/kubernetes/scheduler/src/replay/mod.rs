@@ -50,6 +50,9 @@ pub fn compare(
     seeds: &[u64],
     progress: &mut (dyn FnMut(u64) + Send),
 ) -> Result<Report, String> {
+    if let Some((name, _)) = profiles.iter().find(|(_, settings)| !settings.extensions.extenders.is_empty()) {
+        return Err(format!("{name}: a replay cannot call extenders; remove them from the file"));
+    }
     let total = profiles.len() * seeds.len();
     let next = AtomicUsize::new(0);
     let progress = Mutex::new((0, progress));

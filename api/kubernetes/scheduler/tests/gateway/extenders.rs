@@ -255,6 +255,33 @@ async fn a_gang_starts_only_when_an_extender_has_a_node_for_each_member() {
 }
 
 #[tokio::test]
+async fn a_gang_preempts_only_on_nodes_that_its_extender_accepts() {
+    let world = cluster(&["a", "b", "c"]).await;
+    for node in ["b", "c"] {
+        world.pod(node, 600, json!({"nodeName": node, "terminationGracePeriodSeconds": 0})).await;
+        labelled(&world, &format!("high-{node}"), gang(2), json!({"priority": 9})).await;
+    }
+    let server = Server::plain(|_, sent| all_but("a", &sent)).await;
+    let _running = extend(&world, &[server.entry(&["filter"], json!({}))]);
+    let pods = world.until("the gang", all_bound).await;
+    assert_eq!(requested(&pods), ["b", "c"].map(|node| (node.to_string(), 600)).into());
+}
+
+#[tokio::test]
+async fn a_pod_keeps_its_node_after_a_proxy_gives_up_on_its_binding() {
+    let world = cluster(&["a"]).await;
+    let server = Server::plain(|_, _| json!(504)).await;
+    let mut settings = settings(json!({"extenders": [server.entry(&["bind"], for_gpus())]}));
+    settings.config.confirm_within = std::time::Duration::from_secs(600);
+    let _running = start(&world, settings);
+    world.pod("managed", 600, with_gpu()).await;
+    world.until("a call", |_| !server.requests("bind").is_empty()).await;
+    world.pod("other", 600, json!({})).await;
+    let pods = fails_with(&world, "other", "1 Insufficient cpu.").await;
+    assert_eq!(condition_message(&pods["managed"]), "");
+}
+
+#[tokio::test]
 async fn generated_failures_of_an_extender_lose_no_pod_and_no_capacity() {
     let world = cluster(&["a", "b", "c", "d", "e"]).await;
     let random = parking_lot::Mutex::new(StdRng::seed_from_u64(53));
@@ -295,19 +322,19 @@ async fn tls_checks_both_sides() {
     let own = authority.admin().unwrap();
     let data = |pem: &str| base64::engine::general_purpose::STANDARD.encode(pem);
     let stranger = Authority::ephemeral().unwrap();
-    for (pod, trusted, name, is_accepted) in [
-        ("verified", authority.certificate(), "extender.test", true),
-        ("unverified", "", "other.test", true),
-        ("wrong-name", authority.certificate(), "other.test", false),
-        ("wrong-authority", stranger.certificate(), "extender.test", false),
+    for (pod, trusted, name, failure) in [
+        ("verified", authority.certificate(), "extender.test", ""),
+        ("unverified", "", "other.test", ""),
+        ("wrong-name", authority.certificate(), "other.test", "not valid for other.test"),
+        ("wrong-authority", stranger.certificate(), "extender.test", "authority"),
     ] {
         let tls = json!({"caData": data(trusted), "certData": data(&own.certificate), "keyData": data(&own.key), "serverName": name});
         let running = extend(&world, &[server.entry(&["filter"], json!({"enableHTTPS": true, "tlsConfig": tls}))]);
         world.pod(pod, 10, json!({})).await;
-        if is_accepted {
+        if failure.is_empty() {
             placed(&world, pod).await;
         } else {
-            fails_with(&world, pod, "certificate").await;
+            fails_with(&world, pod, failure).await;
         }
         running.stop().await;
     }

@@ -158,7 +158,7 @@ impl ResourceClaims {
                 for claim in this.by_owner.get(uid).into_iter().chain(this.by_consumer.get(uid)) {
                     this.queue.add(claim_key(&claim.metadata));
                 }
-            } else if delta.old.is_none() {
+            } else if delta.old.is_none() && pod.has_claim_templates {
                 this.queue.add(pod.metadata.key().into());
             }
         });

@@ -106,6 +106,8 @@ pub(crate) struct Pod {
     pub group: Option<Arc<String>>,
     /// Whether the pod has or needs ResourceClaims.
     pub has_resource_claims: bool,
+    /// Whether one of them comes from a template.
+    pub has_claim_templates: bool,
     /// Names of its ResourceClaims, as far as they are known.
     pub resource_claims: Box<[Box<str>]>,
     /// Set for pods with persistent volumes.

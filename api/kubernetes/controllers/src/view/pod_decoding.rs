@@ -345,6 +345,7 @@ impl SharedFields {
             is_evicted: status.reason.as_ref().is_some_and(|reason| reason.0 == "Evicted"),
             failure,
             group: self.group.clone(),
+            has_claim_templates: self.resource_claims.iter().any(|claim| claim.resource_claim_name.is_none()),
             has_resource_claims: !self.resource_claims.is_empty() || !resource_claims.is_empty(),
             resource_claims,
             volumes: self.volumes.clone(),

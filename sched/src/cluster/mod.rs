@@ -86,6 +86,8 @@ pub struct Cluster {
     /// Pods whose eviction their budget has counted already.
     pub(crate) disrupted: FxHashSet<PodId>,
     pub(crate) budgets_epoch: u64,
+    /// No placed pod and no group has ever had a lower priority.
+    pub(crate) lowest_priority: i32,
     pub(crate) preemption_rankings: Vec<PreemptionRanking>,
     /// Pods by node row. Built by the first preemption or nomination.
     pub(crate) pods_by_node: Option<Vec<Vec<PodId>>>,
@@ -124,6 +126,7 @@ impl Cluster {
             budgets: Vec::new(),
             disrupted: FxHashSet::default(),
             budgets_epoch: 0,
+            lowest_priority: i32::MAX,
             preemption_rankings: Vec::new(),
             pods_by_node: None,
         }
@@ -242,6 +245,7 @@ impl Cluster {
     ) -> NodeId {
         let class = self.class_of_pod(id, template);
         let node = self.state.find_or_insert(node_name);
+        self.lowest_priority = self.lowest_priority.min(pod_state.priority);
         if let Some(placed) = self.pods.get_mut(id)
             && placed.node == node
             && Arc::ptr_eq(&placed.class, &class)
@@ -428,6 +432,7 @@ impl Cluster {
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);
+        self.lowest_priority = self.lowest_priority.min(pod.priority);
         let pod_state = PodState { priority: pod.priority, ..PodState::default() };
         self.index_pod(pod.id, node);
         self.pods.insert(pod.id, PlacedPod { node, class: pod.class.clone(), pod_state, reservations });

@@ -290,6 +290,7 @@ impl Cluster {
             Rejection::Volumes(_) => None,
             Rejection::Other(reason) if !reason.is_resolvable() => Some(PreemptionObstacle::Unhelpful),
             _ if self.exceeds_capacity(&pod.class, node) => Some(PreemptionObstacle::Unhelpful),
+            _ if pod.priority <= self.lowest_priority => Some(PreemptionObstacle::NoVictims),
             _ if self.indexed_pods(node).any(|id| self.victim_priority(id) < pod.priority) => None,
             _ => Some(PreemptionObstacle::NoVictims),
         }

@@ -46,6 +46,7 @@ impl Cluster {
     pub fn set_group_rules(&mut self, group: GroupId, priority: Option<i32>, is_evicted_whole: bool) {
         let Some(members) = self.groups.members.get_mut(&group) else { return };
         self.budgets_epoch += u64::from(members.priority != priority || members.is_evicted_whole != is_evicted_whole);
+        self.lowest_priority = self.lowest_priority.min(priority.unwrap_or(i32::MAX));
         members.priority = priority;
         members.is_evicted_whole = is_evicted_whole;
     }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use kelson_common::json::Cursor;
+use kelson_common::json::Retention::{Keep, Omit};
 use kelson_objects::{List, Object, core, meta};
 use kelson_sched::{
     LabelSelector, Labels, NodeSelectorTerm, Operator, Requirement, TaintEffect, Toleration, TolerationOperator,
@@ -17,6 +19,10 @@ macro_rules! keyed {
             fn meta(&self) -> &kelson_wire::kube::ObjectMeta {
                 &self.meta
             }
+
+            fn decode(text: &str) -> serde_json::Result<$view> {
+                serde_json::from_str($crate::convert::without_managed_fields(text).as_deref().unwrap_or(text))
+            }
         }
 
         impl<'de> serde::Deserialize<'de> for $view {
@@ -27,6 +33,17 @@ macro_rules! keyed {
     )*};
 }
 pub(crate) use keyed;
+
+/// `managedFields` is often most of an object's tree, and no view reads it. `None` for unusual text.
+pub fn without_managed_fields(object: &str) -> Option<String> {
+    let mut cursor = Cursor::new(object);
+    let retention = |key: &str| if key == "managedFields" { Omit } else { Keep };
+    cursor.members(|key, cursor| match key {
+        "metadata" => cursor.members(|key, cursor| cursor.skip(retention(key))).map(|()| Keep),
+        _ => cursor.skip(Keep),
+    })?;
+    cursor.is_at_end().then(|| cursor.into_kept())
+}
 
 pub fn meta(raw: &raw::Meta<'_>) -> ObjectMeta {
     ObjectMeta {

@@ -96,6 +96,10 @@ impl PodView {
                 Some(Retention::Keep)
             })
         })?;
+        // Most pods with claims have no sibling, and would be decoded twice.
+        if pod.shared.contains("\"resourceClaims\":") {
+            return None;
+        }
         let sibling = SIBLINGS.get(&pod.shared, |text| serde_json::from_str(text).ok())?;
         // These templates depend on the name, uid or status of their pod.
         if sibling.template.uid.is_some() || !sibling.template.claims.is_empty() {

@@ -3,6 +3,7 @@
 pub mod allocation;
 pub mod capacity;
 pub mod cel;
+pub mod claim_users;
 pub mod extended;
 pub mod prebind;
 pub mod readiness;
@@ -24,6 +25,7 @@ pub type Key = (Arc<str>, Arc<str>);
 #[derive(Debug, Default)]
 pub struct DeviceObjects {
     pub claims: FxHashMap<Key, Arc<ResourceClaimView>>,
+    pub claim_users: claim_users::ClaimUsers,
     pub classes: FxHashMap<Arc<str>, Arc<DeviceClassView>>,
     /// Slices as their drivers publish them, without the taints of rules.
     pub slices: FxHashMap<Arc<str>, Arc<ResourceSliceView>>,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kelson_objects::Object;
 use kelson_objects::resource::ResourceClaim;
 use kelson_sched::AllocatedDevice;
-use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
+use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -57,6 +57,12 @@ pub struct ClaimWrites {
 pub struct WrittenClaims {
     pub claims: Vec<Arc<ResourceClaimView>>,
     pub outcome: Result<(), String>,
+}
+
+/// A response of which only the metadata is needed.
+#[derive(serde::Deserialize)]
+struct Written {
+    metadata: ObjectMeta,
 }
 
 /// Executes the writes. If one fails, all reservations for the pod are removed. Allocations are kept, as in
@@ -205,9 +211,9 @@ async fn attempt(
     if given.is_some() && !meta.finalizers.iter().any(|have| have == PROTECTION) {
         let finalizers: Vec<&str> = meta.finalizers.iter().map(String::as_str).chain([PROTECTION]).collect();
         let patch = json!({"metadata": {"uid": &*meta.uid, "resourceVersion": &*version, "finalizers": finalizers}});
-        let patched: Result<ResourceClaimView, ApiError> =
+        let patched: Result<Written, ApiError> =
             retry(None, || client.patch(&RESOURCE_CLAIMS, namespace, name, "", PatchKind::Merge, &patch)).await;
-        version = patched.map_err(|error| (true, error))?.meta().resource_version.clone();
+        version = patched.map_err(|error| (true, error))?.metadata.resource_version;
     }
     let mut reserved_for = claim.reserved_for.clone();
     reserved_for.push(json!({"resource": "pods", "name": &*pod.name, "uid": &*pod.uid}));

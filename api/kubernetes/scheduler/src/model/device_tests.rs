@@ -120,6 +120,22 @@ impl World {
 }
 
 #[test]
+fn a_new_claim_wakes_only_the_pods_that_name_it() {
+    let mut world = World::new(&["n"]);
+    let other = pod("q", "b");
+    world.see(&pod("p", "a"), 0);
+    world.see(&other, 0);
+    assert!(world.schedule(0).bindings.is_empty());
+
+    world.see_claim(claim("a", 1, &json!({})), 5000);
+    assert_eq!(world.model.queue.depths(), [1, 0, 1]);
+    assert_eq!(&*world.place(5000).0.view.meta().name, "p");
+
+    world.lose(&other, 5000);
+    assert_eq!(world.model.devices.claim_users.of(&("d".into(), "b".into())).count(), 0);
+}
+
+#[test]
 fn a_device_is_allocated_to_one_claim() {
     let mut world = World::new(&["n"]);
     world.see_claim(claim("a", 1, &json!({})), 0);

@@ -64,13 +64,29 @@ impl Model {
         {
             return;
         }
+        let is_new = tracked.is_none() && view.claim.allocation.is_none();
         let what = if tracked.is_some() { "ResourceClaimUpdate" } else { "ResourceClaimAdd" };
         self.devices.set_claim(&key, Some(view));
         self.claim_of_queues_changed(view);
         self.device_waits.claim_changed();
         let events = self.cluster.set_resource_claim(&key.0, &key.1, Some(view.claim.clone()));
         self.confirm_extended_claim(view);
-        self.wake_pods(what, events, now);
+        if is_new {
+            self.wake_users(what, &key, now);
+        } else {
+            self.wake_pods(what, events, now);
+        }
+    }
+
+    /// Activates the pods that name a new claim. It frees no device, so it helps no other pod.
+    fn wake_users(&mut self, what: &'static str, claim: &Key, now: u64) {
+        let before = self.queue.depths();
+        for id in self.devices.claim_users.of(claim) {
+            self.queue.wake_pod(self.pod_groups.entry_of(id).unwrap_or(id), now);
+            self.queues.core.wake();
+            self.has_news_for_backoff = true;
+        }
+        self.count_incoming(what, before);
     }
 
     /// Ends the reservation for a pod's extended resources when the claim of its binding cycle holds the devices.

@@ -265,6 +265,8 @@ impl Model {
         });
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         let before = std::mem::replace(&mut tracked.view, view.clone());
+        self.devices.claim_users.remove(id, &before);
+        self.devices.claim_users.insert(id, view);
         let has_new_template = before.template != view.template;
         self.has_news_for_backoff |= has_new_template;
         if has_new_template {
@@ -398,6 +400,9 @@ impl Model {
 
     fn delete_pod(&mut self, uid: &Arc<str>, now: u64) {
         let Some(id) = self.by_uid.remove(uid) else { return };
+        if let Some(tracked) = self.pods.get(&id) {
+            self.devices.claim_users.remove(id, &tracked.view);
+        }
         self.eviction_ended(id, now);
         self.pods.remove(&id);
         self.queues.touch(id);

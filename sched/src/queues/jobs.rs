@@ -78,6 +78,7 @@ pub struct Member {
     pub(super) outlasted: u32,
     /// The current pass has placed the pod, and can still take that back.
     pub(super) is_starting: bool,
+    pub(super) is_evicted: bool,
 }
 
 impl Member {
@@ -96,6 +97,7 @@ impl Member {
             lender: None,
             outlasted: 0,
             is_starting: false,
+            is_evicted: false,
         }
     }
 
@@ -292,6 +294,9 @@ impl Jobs {
         let Some(member) = self.members.remove(&id) else { return };
         let Some(job) = self.jobs.get_mut(&member.job) else { return };
         job.members.remove(&id);
+        if matches!(member.stage, Stage::Running(_) | Stage::Terminating(_)) && !member.is_evicted {
+            self.tree.queues[job.queue].reversals = Default::default();
+        }
         if job.members.is_empty() {
             self.tree.queues[job.queue].jobs -= 1;
             self.list(member.job, None);

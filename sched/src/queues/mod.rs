@@ -5,7 +5,7 @@
 //! 1. No start passes a limit, and pods that are not preemptible stay within the quota.
 //! 2. A queue within its guarantee loses no pod to another queue, and takes back what others have borrowed.
 //! 3. A gang starts and is evicted as a whole. Pods are evicted only if the claimant then fits.
-//! 4. Evictions end if the demand does not change.
+//! 4. Evictions do not cycle; `reversals` has the bound for gangs.
 //! 5. Backfill does not delay the job that holds the reservation.
 //! 6. A job that fits beside the guarantees of other queues starts in the end, if running jobs end.
 
@@ -16,6 +16,7 @@ mod jobs;
 mod order;
 mod pass;
 mod reservation;
+mod reversals;
 mod search;
 mod shares;
 mod state;

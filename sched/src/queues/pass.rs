@@ -350,7 +350,12 @@ impl<'a> Pass<'a> {
         self.hints.insert(key, hint);
 
         for (mut pods, ground) in plan.victims {
+            let queue = self.jobs.jobs[&self.jobs.members[&pods[0]].job].queue;
             pods.retain(|id| self.stop(*id));
+            if !pods.is_empty() {
+                self.jobs.tree.queues[queue].reversals.was_victim |= queue != unit.queue;
+                self.jobs.tree.queues[unit.queue].reversals.claim(self.now);
+            }
             let ground = ground.filter(|_| !pods.is_empty());
             self.outcome.evictions.extend(ground.map(|ground| Eviction { claimant: unit.job, pods, ground }));
         }
@@ -372,7 +377,10 @@ impl<'a> Pass<'a> {
             self.reset(id);
             return false;
         }
-        self.jobs.update(id, |member| member.stage = member.stage.node().map_or(Stage::Waiting, Stage::Terminating));
+        self.jobs.update(id, |member| {
+            member.stage = member.stage.node().map_or(Stage::Waiting, Stage::Terminating);
+            member.is_evicted = true;
+        });
         true
     }
 

@@ -77,7 +77,8 @@ impl Queues {
                 return;
             }
             if stage.node().is_some() && stage.node() == member.stage.node() {
-                member = Member { started: known.started, lender: known.lender, outlasted: known.outlasted, ..member };
+                let Member { started, lender, outlasted, is_evicted, .. } = *known;
+                member = Member { started, lender, outlasted, is_evicted, ..member };
             }
         }
         self.jobs.insert(member);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::queues::amounts::{Amounts, GPU, RESOURCES, UNLIMITED};
+use crate::queues::reversals::Reversals;
 use crate::queues::shares::{Sibling, divide};
 
 /// Index of the cluster, which is the parent of the top queues.
@@ -91,6 +92,7 @@ pub struct Queue {
     pub share: Amounts,
     pub(super) parent: usize,
     pub(super) jobs: usize,
+    pub(super) reversals: Reversals,
     exists: bool,
     children: Vec<usize>,
     own_usage: Usage,

@@ -50,10 +50,14 @@ pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, now: u64) ->
     if victim.lender == Some(claimant.pods[0].id) && tier != Tier::Guaranteed {
         return Some(Ground::Backfill);
     }
+    let own_tier = jobs.tree.tier_against(claimant.queue, job.queue, claimant.request.against(victim.request));
+    if !jobs.tree.queues[claimant.queue].reversals.allow_claim(own_tier == Tier::Guaranteed, now) {
+        return None;
+    }
     if job.queue == claimant.queue {
         return (job.spec.priority < jobs.jobs[&claimant.job].spec.priority).then_some(Ground::Priority);
     }
-    match (jobs.tree.tier_against(claimant.queue, job.queue, claimant.request.against(victim.request)), tier) {
+    match (own_tier, tier) {
         (Tier::Guaranteed | Tier::FairShare, Tier::OverShare) if !job.is_protected => Some(Ground::FairShare),
         (Tier::Guaranteed, Tier::FairShare | Tier::OverShare) => Some(Ground::Guarantee),
         _ => None,

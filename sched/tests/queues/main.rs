@@ -13,11 +13,13 @@ use rand::prelude::*;
 use crate::world::{GRACE, Job, NO_LIMIT, NODE_GPUS, TIMEOUT, World, gang};
 
 const LEAVES: [&str; 5] = ["a1", "a2", "b1", "b2", "c"];
+/// Seeds whose gangs would displace each other for ever.
+const CYCLING_SEEDS: [u64; 3] = [263, 1135, 1874];
 
 /// Runs a test on clusters of 4 to 8 nodes, with one worker for even seeds and three for odd ones.
 fn for_each_seed(mut test: impl FnMut(&mut World, &mut StdRng, i64)) {
     let seeds = std::env::var("KELSON_TEST_SEEDS").map_or(16, |seeds| seeds.parse().unwrap());
-    for seed in 0..seeds {
+    for seed in (0..seeds).chain(CYCLING_SEEDS) {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let nodes = random.random_range(4..=8);
@@ -75,10 +77,13 @@ fn evictions_end_when_the_demand_stays() {
             world.submit(any_job(random, &LEAVES));
             world.run(random.random_range(0..2));
         }
-        world.run(3 * TIMEOUT);
-        world.evictions.clear();
-        world.run(3 * TIMEOUT);
-        assert!(world.evictions.is_empty(), "a cycle: {:?}", world.evictions.chunks(8).next());
+        // A reservation that moves on can cause a late eviction.
+        loop {
+            world.evictions.clear();
+            world.run(3 * TIMEOUT);
+            let Some(ground) = world.evictions.first() else { break };
+            assert!(world.now < 15 * TIMEOUT, "a cycle with {ground:?}");
+        }
     });
 }
 

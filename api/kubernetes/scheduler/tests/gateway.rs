@@ -4,6 +4,8 @@
 mod devices;
 #[path = "gateway/groups.rs"]
 mod groups;
+#[path = "gateway/queues.rs"]
+mod queues;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub features: Box<[Arc<str>]>,
 }
 
-/// Data that all workers share. During a batch they write only to the ledger and the journal.
+/// Data that all workers share. Only the thread that commits changes it, and no other worker runs meanwhile.
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub rules: ReleaseRules,
@@ -64,6 +64,8 @@ pub(crate) struct ClusterState {
     pub pod_counts: PodCounts,
     pub volumes: VolumeState,
     pub devices: DeviceInventory,
+    /// The profiles with `GPUPacking`, by index.
+    pub packed_profiles: Vec<usize>,
     /// Incremented when a namespace may match selectors differently.
     pub namespace_epoch: u64,
     pub images: Interner,
@@ -96,6 +98,7 @@ impl ClusterState {
             pod_counts: PodCounts::default(),
             volumes: VolumeState::default(),
             devices: DeviceInventory::default(),
+            packed_profiles: Vec::new(),
             namespace_epoch: 0,
             images: Interner::default(),
             image_epoch: 0,
@@ -196,6 +199,7 @@ impl ClusterState {
             self.image_epoch += 1;
         }
         if filters_affected || capacity_changed {
+            self.devices.table.versions.node_changed(&spec.name, id);
             self.record_change(id, filters_affected);
         }
         events
@@ -294,6 +298,7 @@ impl ClusterState {
         node.present = false;
         node.unschedulable = false;
         self.present -= 1;
+        self.devices.table.versions.node_removed(name);
         self.record_change(id, true);
         self.free_row(id);
         true

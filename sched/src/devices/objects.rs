@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::devices::capacity::{CapacityAmount, DeviceCapacity};
+use crate::devices::capacity::{self, CapacityAmount, DeviceCapacity};
 use crate::nodes::selector::NodeSelectorTerm;
 use crate::nodes::taint::{Taint, Toleration};
 
@@ -86,6 +86,14 @@ pub struct BindingConditions {
 }
 
 impl Device {
+    /// Returns the thousandths of the device that a request for these capacities takes, from 1 to 1000. `None` if the
+    /// device cannot serve it.
+    pub fn thousandths(&self, requested: &[CapacityAmount]) -> Option<u16> {
+        let amounts = capacity::consumption(&self.consumable, requested)?;
+        let part = if self.is_shared { capacity::thousandths_of(&self.consumable, amounts.iter()) } else { 1000 };
+        capacity::is_within(&self.consumable, amounts.iter()).then_some(part.max(1))
+    }
+
     /// Returns the value of an attribute by its full name, `domain/name`.
     pub fn attribute(&self, driver: &str, name: &str) -> Option<&DeviceAttribute> {
         let find = |name: &str| self.attributes.iter().find(|(have, _)| **have == *name).map(|(_, value)| value);
@@ -116,7 +124,7 @@ pub struct DeviceClass {
 }
 
 /// Number of devices that a request allocates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AllocationMode {
     Exactly(usize),
     /// All matching devices on the node, at least one.
@@ -124,7 +132,7 @@ pub enum AllocationMode {
 }
 
 /// Alternative of a request: the API's `exactly`, or one entry of `firstAvailable`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceSubRequest {
     /// Name of the subrequest. Empty for `exactly`.
     pub name: Arc<str>,
@@ -139,7 +147,7 @@ pub struct DeviceSubRequest {
 }
 
 /// A request of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceRequest {
     pub name: Arc<str>,
     /// Subrequests in order of preference. Empty if the API object has a kind of request that this version does not
@@ -155,7 +163,7 @@ impl DeviceRequest {
 }
 
 /// Condition on an attribute, given by its full name.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum DeviceRule {
     /// All devices have the same value.
     Match(Arc<str>),
@@ -166,7 +174,7 @@ pub enum DeviceRule {
 }
 
 /// Constraint on the devices of a claim.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeviceConstraint {
     /// Names of requests or subrequests. Empty for all requests of the claim.
     pub requests: Vec<Arc<str>>,

@@ -27,6 +27,7 @@ mod quarantine;
 mod queues;
 mod raw;
 mod reflectors;
+pub mod replay;
 #[cfg(test)]
 mod request_tests;
 mod retry;

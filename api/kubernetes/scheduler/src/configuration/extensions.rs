@@ -25,6 +25,7 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
         },
     },
     // Packing.
+    super::packing::PACKING,
 ];
 
 /// The part of a configuration file that [`super::Configuration`] does not hold.
@@ -49,6 +50,7 @@ pub(crate) struct ProfileExtensions {
     // Queues.
     pub queues: Option<QueueSettings>,
     // Packing.
+    pub packing: Option<kelson_sched::PackingSettings>,
 }
 
 impl ProfileExtensions {

@@ -1,4 +1,4 @@
-//! Admission of jobs to the workers. A queue is charged before the workers claim nodes, so they share no counter of a
+//! Admission of jobs to the workers. A queue is charged before the workers see its pods, so they share no counter of a
 //! queue, and no interleaving of theirs passes a limit.
 
 use crate::queues::amounts::Amounts;

@@ -79,6 +79,8 @@ pub struct Member {
     /// The current pass has placed the pod, and can still take that back.
     pub(super) is_starting: bool,
     pub(super) is_evicted: bool,
+    /// Time from which no job counts on the end of this terminating pod.
+    pub(super) stuck_from: u64,
 }
 
 impl Member {
@@ -98,6 +100,7 @@ impl Member {
             outlasted: 0,
             is_starting: false,
             is_evicted: false,
+            stuck_from: u64::MAX,
         }
     }
 
@@ -122,6 +125,8 @@ pub enum Wait {
     OverShare,
     /// No nodes are free, and the pods that the job may evict do not make room.
     NoRoom,
+    /// The queue has alternated between victim and claimant too often.
+    Cycling,
     /// Evicted pods are terminating.
     Evicting,
     /// The job holds the reservation.
@@ -141,8 +146,10 @@ pub(super) struct Job {
     pub wait: Option<Wait>,
     /// The key of its backlog and its rank there, while it waits.
     pub listed: Option<(u64, Rank)>,
-    /// The job got more than the fair share through a reservation. Only a guarantee takes that back.
-    pub is_protected: bool,
+    /// The job got more than the fair share through a reservation. Until this time only a guarantee takes that back.
+    pub protected_until: u64,
+    /// Its share then looks too large, because the victims are replaced only later.
+    pub has_evicted_backfill: bool,
     /// Number of its reservations that timed out.
     pub timeouts: u32,
     /// Time before which the job gets no reservation.

@@ -22,6 +22,8 @@ use crate::queues::victims::{self, Ground};
 const MAX_WORK: usize = 50_000;
 /// Milliseconds after which a nominated job looks for nodes again, since a victim may never finish terminating.
 const NOMINATION_TIMEOUT: u64 = 60_000;
+/// Milliseconds for which jobs wait for a terminating pod before they evict others instead.
+const MAX_TERMINATION: u64 = 600_000;
 /// Milliseconds for each job of a backlog between two reports to all of them. Each report is a write for the caller.
 const REPORT_SPACING: u64 = 10;
 
@@ -50,7 +52,7 @@ pub struct Outcome {
 /// A unit that starts when its victims have left. Its nodes take other pods only through a search.
 #[derive(Debug)]
 pub(super) struct Nomination {
-    unit: Unit,
+    pub unit: Unit,
     nodes: Vec<NodeId>,
     since: u64,
 }
@@ -96,7 +98,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Tries the jobs that room is kept for.
-    pub fn resume(&mut self, reservation_timeout: u64) {
+    pub fn resume(&mut self) {
         for nomination in std::mem::take(self.nominations) {
             self.follow(nomination);
         }
@@ -104,7 +106,7 @@ impl<'a> Pass<'a> {
         if let Some(unit) = holder.filter(|unit| self.obstacle(unit).is_none()) {
             self.try_start(&unit);
         }
-        self.reservations.review(self.jobs, reservation_timeout, self.now);
+        self.reservations.review(self.jobs, self.now);
         self.grant_reservation();
     }
 
@@ -143,6 +145,11 @@ impl<'a> Pass<'a> {
             if may_clear && self.now < since + NOMINATION_TIMEOUT {
                 self.nominated_nodes.extend(nodes);
                 return self.nominations.push(nomination);
+            }
+            let awaited = nodes.iter().flat_map(|node| self.jobs.on_node(*node));
+            let awaited = awaited.filter(|one| matches!(one.stage, Stage::Terminating(_))).map(|one| one.pod.id);
+            for id in awaited.collect::<BTreeSet<_>>() {
+                self.jobs.update(id, |member| member.stuck_from = member.stuck_from.min(since + MAX_TERMINATION));
             }
         }
         pods.into_iter().for_each(|id| self.reset(id));
@@ -321,7 +328,9 @@ impl<'a> Pass<'a> {
         let is_protected = self.reservations.is_held_by(unit.job)
             && self.jobs.tree.path(unit.queue).any(|at| tier(at) == Tier::OverShare);
         self.jobs.jobs.entry(unit.job).and_modify(|job| {
-            job.is_protected = is_protected && job.running.len() == nodes.len();
+            if (std::mem::take(&mut job.has_evicted_backfill) || is_protected) && job.running.len() == nodes.len() {
+                job.protected_until = self.now.saturating_add(self.reservations.timeout);
+            }
             job.wait = None;
         });
         self.reservations.withdraw(unit.queue, unit.job);
@@ -352,8 +361,18 @@ impl<'a> Pass<'a> {
         for (mut pods, ground) in plan.victims {
             let queue = self.jobs.jobs[&self.jobs.members[&pods[0]].job].queue;
             pods.retain(|id| self.stop(*id));
+            self.jobs
+                .jobs
+                .entry(unit.job)
+                .and_modify(|job| job.has_evicted_backfill |= ground == Some(Ground::Backfill));
             if !pods.is_empty() {
-                self.jobs.tree.queues[queue].reversals.was_victim |= queue != unit.queue;
+                let request = self.jobs.members[&pods[0]].request;
+                let is_short = self
+                    .jobs
+                    .tree
+                    .branch(queue, unit.queue)
+                    .any(|at| self.jobs.tree.queues[at].is_below_share(request));
+                self.jobs.tree.queues[queue].reversals.was_victim |= is_short;
                 self.jobs.tree.queues[unit.queue].reversals.claim(self.now);
             }
             let ground = ground.filter(|_| !pods.is_empty());
@@ -400,7 +419,11 @@ impl<'a> Pass<'a> {
             unit.pods.iter().for_each(|pod| _ = self.cluster.remove_pod(pod.id));
             return Wait::Behind;
         }
-        if victims::is_entitled(self.jobs, unit) { Wait::NoRoom } else { Wait::OverShare }
+        match victims::is_entitled(self.jobs, unit) {
+            true if self.jobs.tree.queues[unit.queue].reversals.allow_claim(false, self.now) => Wait::NoRoom,
+            true => Wait::Cycling,
+            false => Wait::OverShare,
+        }
     }
 
     /// Ends the turns of a backlog in this round, and reports the reason for its jobs.

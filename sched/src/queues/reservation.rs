@@ -79,6 +79,8 @@ impl Reservation {
 #[derive(Debug, Default)]
 pub(super) struct Reservations {
     pub current: Option<Reservation>,
+    /// In milliseconds.
+    pub timeout: u64,
     /// At most one job of each queue. That of the first queue in `turns` holds the reservation.
     applicants: BTreeMap<usize, JobId>,
     turns: VecDeque<usize>,
@@ -92,7 +94,7 @@ impl Reservations {
     /// Lines up a job that could not start, if its queue has less than its share.
     pub fn apply(&mut self, jobs: &Jobs, unit: &Unit, now: u64) {
         let job = &jobs.jobs[&unit.job];
-        if now < job.reserves_from || jobs.tree.queues[unit.queue].saturation(unit.request) >= 1_000_000 {
+        if now < job.reserves_from || !jobs.tree.queues[unit.queue].is_below_share(unit.request) {
             return;
         }
         let is_possible = unit.request.resources().all(|at| {
@@ -159,7 +161,7 @@ impl Reservations {
 
     /// Checks the reservation of a job that has not started. A plan that is out of date is dropped, and the job keeps
     /// its turn. It loses the turn if no blocker has ended within `timeout`, which doubles each time.
-    pub fn review(&mut self, jobs: &mut Jobs, timeout: u64, now: u64) {
+    pub fn review(&mut self, jobs: &mut Jobs, now: u64) {
         let Some(held) = &mut self.current else { return };
         let Unit { job: id, queue, .. } = held.unit;
         if jobs.jobs.get(&id).is_some_and(|job| !job.nominated.is_empty()) {
@@ -182,7 +184,7 @@ impl Reservations {
 
         let Some(job) = jobs.jobs.get_mut(&id) else { return };
         let since = held.progressed.max(held.start_by.unwrap_or(0));
-        if now >= since.saturating_add(timeout.saturating_mul(1 << job.timeouts.min(20))) {
+        if now >= since.saturating_add(self.timeout.saturating_mul(1 << job.timeouts.min(20))) {
             job.timeouts += 1;
             job.reserves_from = now + 1;
             held.blockers.iter().for_each(|id| jobs.update(*id, |member| member.outlasted += 1));

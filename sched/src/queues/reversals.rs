@@ -8,7 +8,7 @@ const MAX_REVERSALS: u32 = 4;
 /// Milliseconds after the last reversal at which the count starts anew.
 const MEMORY: u64 = 3_600_000;
 
-/// How often a queue has lost pods and then evicted others, since one of its pods has ended.
+/// How often a queue was taken below its share and has then evicted others, since one of its pods has ended.
 #[derive(Debug, Default)]
 pub(super) struct Reversals {
     count: u32,

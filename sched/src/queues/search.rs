@@ -11,10 +11,12 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::cluster::Cluster;
 use crate::groups::request::GroupRequest;
 use crate::groups::trial::Trial;
+use crate::nodes::columns::{MEMORY, MILLI_CPU};
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::Pod;
 use crate::pods::template::PodId;
-use crate::queues::amounts::Amounts;
+use crate::queues::admission;
+use crate::queues::amounts::{Amounts, UNLIMITED};
 use crate::queues::jobs::{Jobs, Member, Stage, Unit};
 use crate::queues::tree::{Excess, Tier, Usage};
 use crate::queues::victims::{self, Cost, Ground};
@@ -45,6 +47,8 @@ pub(super) struct Search<'a> {
     pub work: usize,
     victims: Vec<Victims>,
     lifted: FxHashSet<PodId>,
+    /// CPU and memory that the job's largest pod misses, by node row. Empty for a job outside of a guarantee.
+    lacking: Vec<Amounts>,
     /// Whether each visited node can be used.
     visited: FxHashMap<NodeId, bool>,
 }
@@ -68,6 +72,7 @@ impl<'a> Search<'a> {
             work: 0,
             victims: Vec::new(),
             lifted: FxHashSet::default(),
+            lacking: Vec::new(),
             visited: FxHashMap::default(),
         }
     }
@@ -75,18 +80,19 @@ impl<'a> Search<'a> {
     /// Finds a plan. `hint` has the nodes that the search for an equal job has left, and gets those that this one
     /// leaves. It saves ranking all nodes for each of many equal pods.
     pub fn run(&mut self, cluster: &mut Cluster, hint: &mut VecDeque<NodeId>) -> Option<Plan> {
-        let is_plain = self.unit.pods.len() == 1 && !self.jobs.jobs[&self.unit.job].spec.is_confined;
+        let is_plain = !self.may_find_free_room() && !self.jobs.jobs[&self.unit.job].spec.is_confined;
         if is_plain
             && !hint.is_empty()
             && let Some(plan) = self.try_nodes(cluster, hint)
         {
             return Some(plan);
         }
+        self.find_lacking(cluster);
         let mut ranked = self.rank_nodes();
         if ranked.is_empty() {
             return None;
         }
-        if !is_plain || self.excess().is_some() {
+        if !is_plain {
             // Free room on other nodes costs nothing.
             let listed: FxHashSet<NodeId> = ranked.iter().copied().collect();
             ranked.splice(..0, cluster.state.ids().filter(|node| !listed.contains(node)));
@@ -98,6 +104,22 @@ impl<'a> Search<'a> {
             }
         }
         None
+    }
+
+    fn find_lacking(&mut self, cluster: &Cluster) {
+        let Unit { queue, request, .. } = *self.unit;
+        if self.jobs.tree.path(queue).any(|at| self.jobs.tree.queues[at].tier(request, request) == Tier::Guaranteed) {
+            let ledger = &cluster.state.ledger;
+            let request = self.jobs.members[&self.unit.pods[0].id].request;
+            let free = |column, node| i128::from(ledger.capacity(column, node) - ledger.used(column, node)).max(0);
+            let lacking = |node| request - Amounts([UNLIMITED, free(MILLI_CPU, node), free(MEMORY, node)]);
+            self.lacking = cluster.state.ids().map(lacking).collect();
+        }
+    }
+
+    /// Whether the job may have failed although some nodes have room for its pods.
+    fn may_find_free_room(&self) -> bool {
+        self.unit.pods.len() > 1 || admission::excess(self.jobs, self.unit).is_some()
     }
 
     fn excess(&self) -> Option<Excess> {
@@ -116,7 +138,8 @@ impl<'a> Search<'a> {
             let end = if member.lender == Some(self.unit.pods[0].id) { 0 } else { member.end() };
             return Some((None, member.outlasted.into(), end, Reverse(0)));
         }
-        let ground = victims::ground(self.jobs, self.unit, member, self.now)?;
+        let lacking = self.lacking.get(member.stage.node()?.index()).copied().unwrap_or_default();
+        let ground = victims::ground(self.jobs, self.unit, member, lacking, self.now)?;
         let spec = &self.jobs.jobs[&member.job].spec;
         Some((Some(ground), spec.priority.into(), spec.minimum as u64, Reverse(member.started)))
     }
@@ -185,7 +208,7 @@ impl<'a> Search<'a> {
 
     fn place_all(&mut self, trial: &mut Trial<'_>, nodes: &mut VecDeque<NodeId>) -> Option<Vec<NodeId>> {
         let unit = self.unit;
-        let all = if unit.pods.len() > 1 { nodes.clone() } else { VecDeque::new() };
+        let all = if self.may_find_free_room() { nodes.clone() } else { VecDeque::new() };
         let domain: FxHashSet<NodeId> = all.iter().copied().collect();
         // Nodes that may have room without further victims.
         let mut free = VecDeque::new();
@@ -240,7 +263,9 @@ impl<'a> Search<'a> {
             return false;
         }
         *self.visited.entry(node).or_insert_with(|| {
-            for member in self.jobs.on_node(node).filter(|one| one.stage == Stage::Terminating(node)) {
+            for member in
+                self.jobs.on_node(node).filter(|one| one.stage == Stage::Terminating(node) && self.now < one.stuck_from)
+            {
                 trial.remove(member.pod.id);
             }
             let mut nominated = self.jobs.on_node(node).filter(|one| one.stage == Stage::Nominated(node));

@@ -1,5 +1,7 @@
 //! The state of all queues, its updates, and the pace of the rounds.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::cluster::Cluster;
@@ -23,7 +25,6 @@ pub struct Queues {
     jobs: Jobs,
     reservations: Reservations,
     nominations: Vec<Nomination>,
-    reservation_timeout: u64,
     capacity: Amounts,
     round: Option<Round>,
     /// Estimated work of the current round, in microseconds.
@@ -35,7 +36,9 @@ pub struct Queues {
 impl Queues {
     /// Creates an empty state. A reservation without progress for `reservation_timeout` goes to the next job.
     pub fn new(reservation_timeout: u64) -> Queues {
-        Queues { reservation_timeout, ..Queues::default() }
+        let mut queues = Queues::default();
+        queues.reservations.timeout = reservation_timeout;
+        queues
     }
 
     /// Sets a queue. `None` removes it.
@@ -77,8 +80,8 @@ impl Queues {
                 return;
             }
             if stage.node().is_some() && stage.node() == member.stage.node() {
-                let Member { started, lender, outlasted, is_evicted, .. } = *known;
-                member = Member { started, lender, outlasted, is_evicted, ..member };
+                let Member { started, lender, outlasted, is_evicted, stuck_from, .. } = *known;
+                member = Member { started, lender, outlasted, is_evicted, stuck_from, ..member };
             }
         }
         self.jobs.insert(member);
@@ -125,7 +128,7 @@ impl Queues {
         }
         let round = self.round.get_or_insert_with(|| Round::new(&self.jobs));
         let mut pass = Pass::new(&mut self.jobs, cluster, round, &mut self.reservations, &mut self.nominations, now);
-        pass.resume(self.reservation_timeout);
+        pass.resume();
         let is_done = pass.run(limit);
         self.work += pass.work;
         let outcome = pass.outcome;
@@ -156,6 +159,14 @@ impl Queues {
         Some(&self.jobs.jobs.get(&job)?.spec)
     }
 
+    /// Whether a pod of a job runs in a queue that can start jobs.
+    pub fn is_running(&self, job: JobId) -> bool {
+        self.jobs
+            .jobs
+            .get(&job)
+            .is_some_and(|job| !job.running.is_empty() && self.jobs.tree.queues[job.queue].defect.is_none())
+    }
+
     /// Returns the pods of a job that have not started.
     pub fn pending(&self, job: JobId) -> impl Iterator<Item = PodId> {
         self.jobs.jobs.get(&job).into_iter().flat_map(|job| job.nominated.iter().chain(&job.waiting)).copied()
@@ -168,14 +179,16 @@ impl Queues {
 
     /// Returns for the queues with waiting jobs the first of them, and its reason.
     pub fn first_waiting(&self) -> impl Iterator<Item = (&Arc<str>, JobId, &Wait)> {
-        let mut first = std::collections::BTreeMap::new();
-        for rank in self.jobs.backlogs.values().filter_map(|backlog| backlog.jobs.first()) {
+        let mut first = BTreeMap::new();
+        let nominated = self.nominations.iter().map(|one| (Reverse(i32::MAX), 0, one.unit.job));
+        let heads = self.jobs.backlogs.values().filter_map(|backlog| backlog.jobs.first().copied());
+        for rank in nominated.filter(|rank| self.jobs.jobs.contains_key(&rank.2)).chain(heads) {
             let best = first.entry(self.jobs.jobs[&rank.2].queue).or_insert(rank);
-            *best = rank.min(best);
+            *best = rank.min(*best);
         }
         first.into_values().filter_map(|(_, _, id)| {
-            let job = &self.jobs.jobs[id];
-            Some((&job.spec.queue, *id, job.wait.as_ref()?))
+            let job = &self.jobs.jobs[&id];
+            Some((&job.spec.queue, id, job.wait.as_ref()?))
         })
     }
 

@@ -119,6 +119,10 @@ impl Queue {
         request.against(request).resources().map(|at| of(at).unwrap_or(i128::MAX)).max().unwrap_or(0)
     }
 
+    pub(super) fn is_below_share(&self, request: Amounts) -> bool {
+        self.saturation(request) < 1_000_000
+    }
+
     /// Whether the parent cannot provide the part of the quota that is in demand.
     pub fn is_oversubscribed(&self) -> bool {
         let quota = self.spec.quota.0;

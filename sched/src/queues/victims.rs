@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 
-use crate::queues::amounts::{Amounts, CPU, GPU, MEMORY};
+use crate::queues::amounts::{Amounts, CPU, GPU, MEMORY, UNLIMITED};
 use crate::queues::jobs::{Jobs, Member, Unit};
 use crate::queues::tree::Tier;
 
@@ -39,8 +39,8 @@ fn victim_tier(jobs: &Jobs, queue: usize, victim: &Member, claimant: &Unit) -> T
     jobs.tree.branch(queue, claimant.queue).map(tier).min().unwrap_or(Tier::OverShare)
 }
 
-/// Returns the right of a job to evict a running pod.
-pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, now: u64) -> Option<Ground> {
+/// Returns the right of a job to evict a running pod. `lacking` is what the job misses on the node of that pod.
+pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, lacking: Amounts, now: u64) -> Option<Ground> {
     let job = &jobs.jobs[&victim.job];
     let safe_until = victim.started.saturating_add(jobs.tree.min_runtime(job.queue, claimant.queue));
     if !job.spec.is_preemptible || victim.job == claimant.job || now < safe_until {
@@ -58,10 +58,25 @@ pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, now: u64) ->
         return (job.spec.priority < jobs.jobs[&claimant.job].spec.priority).then_some(Ground::Priority);
     }
     match (own_tier, tier) {
-        (Tier::Guaranteed | Tier::FairShare, Tier::OverShare) if !job.is_protected => Some(Ground::FairShare),
+        (Tier::Guaranteed | Tier::FairShare, Tier::OverShare) if now >= job.protected_until => Some(Ground::FairShare),
         (Tier::Guaranteed, Tier::FairShare | Tier::OverShare) => Some(Ground::Guarantee),
+        (Tier::Guaranteed, _) if lacking.resources().any(|at| has_borrowed(jobs, victim, claimant, at)) => {
+            Some(Ground::Guarantee)
+        }
         _ => None,
     }
+}
+
+/// Whether a pod uses a resource above its guarantee, while the claimant is within its own for that and all others.
+fn has_borrowed(jobs: &Jobs, victim: &Member, claimant: &Unit, resource: usize) -> bool {
+    let tree = &jobs.tree;
+    let queue = jobs.jobs[&victim.job].queue;
+    let exceeds = |at: usize| (tree.queues[at].usage.running - tree.queues[at].guarantee).0[resource] > 0;
+    let has_quota = |at: usize| (1..UNLIMITED).contains(&tree.queues[at].spec.quota.0[resource]);
+    victim.request.0[resource] > 0
+        && tree.branch(queue, claimant.queue).all(exceeds)
+        && tree.branch(claimant.queue, queue).last().is_some_and(has_quota)
+        && tree.tier_against(claimant.queue, queue, claimant.request) == Tier::Guaranteed
 }
 
 /// Whether a job is within the share of its queue or of an ancestor.

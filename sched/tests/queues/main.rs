@@ -54,8 +54,11 @@ fn any_job(random: &mut StdRng, queues: &[&str]) -> Job {
 #[test]
 fn limits_guarantees_and_gangs_hold_under_churn_and_restarts() {
     let mut grounds = BTreeSet::new();
+    let mut shared = 0;
     for_each_seed(|world, random, total| {
         hierarchy(world, random, total);
+        // Only runs of varied single pods are shared among workers.
+        (0..10).for_each(|at| _ = world.submit(Job { runtime: Some(9), ..gang(LEAVES[at % 5], 1, at as i64 % 3 + 1) }));
         for _ in 0..60 {
             let runtime = Some(random.random_range(3..60));
             world.submit(Job { runtime, has_deadline: random.random(), ..any_job(random, &LEAVES) });
@@ -64,8 +67,10 @@ fn limits_guarantees_and_gangs_hold_under_churn_and_restarts() {
                 world.restart();
             }
         }
+        shared += world.cluster.parallel_evaluations();
         grounds.extend(world.evictions.iter().copied());
     });
+    assert!(shared > 0, "no second worker was used");
     assert_eq!(grounds.len(), 4, "only {grounds:?} occur");
 }
 
@@ -254,8 +259,9 @@ fn a_thousand_queues_share_a_cluster() {
     world.queues.remove_pod(started[0]);
     assert_eq!(settle(&mut world, "replacing one pod").len(), 1);
 
-    world.queue("new", None, 500, NO_LIMIT, 0);
-    world.submit_many(500, &gang("new", 1, 1));
-    settle(&mut world, "reclaiming for 500 pods");
-    assert_eq!(world.queues.queue("new").unwrap().usage.nominated.0[0], 500_000);
+    let claimants = if cfg!(debug_assertions) { 20 } else { 500 };
+    world.queue("new", None, claimants, NO_LIMIT, 0);
+    world.submit_many(claimants, &gang("new", 1, 1));
+    settle(&mut world, &format!("reclaiming for {claimants} pods"));
+    assert_eq!(world.queues.queue("new").unwrap().usage.nominated.0[0], i128::from(claimants) * 1000);
 }

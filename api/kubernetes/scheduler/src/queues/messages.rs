@@ -36,6 +36,7 @@ pub fn describe(queue: &str, wait: &Wait) -> (&'static str, String) {
             ),
         ),
         Wait::OverShare => ("OverShare", "no room is free, and the job would exceed the fair share".into()),
+        Wait::Cycling => ("ReclaimPaused", "reclaim pauses for up to an hour, after repeated evictions in turn".into()),
         Wait::Evicting => ("Reclaiming", "the job starts when terminating pods have left".into()),
         Wait::Reserved => ("Reserved", "nodes are reserved for the job, which starts when their pods end".into()),
         Wait::Behind => {

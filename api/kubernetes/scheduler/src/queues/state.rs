@@ -27,6 +27,7 @@ pub struct QueueState {
     pub priority_classes: FxHashMap<Arc<str>, i32>,
     /// By the uid of the Job.
     pub jobs: FxHashMap<Arc<str>, JobTerms>,
+    pub edited_jobs: FxHashSet<Arc<str>>,
     /// Pods whose latest change the core has not seen.
     pub changed: BTreeSet<PodId>,
     pub have_all_changed: bool,
@@ -41,8 +42,8 @@ pub struct QueueState {
     /// Their sum with the devices. `None` after a change.
     pub capacity: Option<Amounts>,
     pub gpu_sizes: GpuSizes,
-    /// Requests of the placed pods outside of queues, and their sum.
-    outsiders: FxHashMap<PodId, Amounts>,
+    /// Nodes and requests of the placed pods outside of queues, and the sum for those on `nodes`.
+    outsiders: FxHashMap<PodId, (Arc<str>, Amounts)>,
     pub outside: Amounts,
 
     /// The status that each existing queue was last given.
@@ -77,10 +78,11 @@ impl QueueState {
         Amounts([WHOLE * gpus.sum::<i128>(), resources.milli_cpu.into(), resources.memory.into()])
     }
 
-    pub fn set_outsider(&mut self, id: PodId, request: Option<Amounts>) {
-        self.outside -= self.outsiders.remove(&id).unwrap_or_default();
-        self.outside += request.unwrap_or_default();
-        self.outsiders.extend(request.map(|request| (id, request)));
+    pub fn set_outsider(&mut self, id: PodId, placed: Option<(Arc<str>, Amounts)>) {
+        let counted = |(node, request): &(Arc<str>, Amounts)| self.nodes.contains_key(node).then_some(*request);
+        self.outside -= self.outsiders.remove(&id).as_ref().and_then(counted).unwrap_or_default();
+        self.outside += placed.as_ref().and_then(counted).unwrap_or_default();
+        self.outsiders.extend(placed.map(|placed| (id, placed)));
     }
 
     /// Returns what the nodes and their devices provide.
@@ -89,6 +91,8 @@ impl QueueState {
             let (sizes, by_node) = GpuSizes::of(devices.slices.values().map(|view| &view.slice));
             self.have_all_changed |= sizes != self.gpu_sizes;
             self.gpu_sizes = sizes;
+            let counted = self.outsiders.values().filter(|(node, _)| self.nodes.contains_key(node));
+            self.outside = counted.fold(Amounts::default(), |sum, (_, request)| sum + *request);
             self.is_status_stale = true;
             let gpus = |node: &str| by_node.get(node).copied().unwrap_or(0);
             let mut sum = Amounts([gpus(""), 0, 0]);

@@ -1,4 +1,4 @@
-//! Queues, with the rights of the role `system:kube-scheduler`.
+//! Queues, with the rights of the role `system:kube-scheduler` and of their manifests.
 
 use kelson_kube::User;
 use kelson_scheduler::{QUEUE_MANIFESTS, Settings, configuration, explain_configured, explain_queue};
@@ -10,13 +10,13 @@ use super::{DEADLINE, PACE, Running, World, node_of};
 
 const QUEUES: Gvr =
     Gvr { group: "scheduling.run.ai", version: "v2", resource: "queues", kind: "Queue", namespaced: false };
-const DEFINITIONS: Gvr = Gvr {
-    group: "apiextensions.k8s.io",
-    version: "v1",
-    resource: "customresourcedefinitions",
-    kind: "CustomResourceDefinition",
-    namespaced: false,
-};
+/// Group, resource and kind of the objects in the manifests.
+const INSTALLED: [[&str; 3]; 4] = [
+    ["apiextensions.k8s.io", "customresourcedefinitions", "CustomResourceDefinition"],
+    ["scheduling.k8s.io", "priorityclasses", "PriorityClass"],
+    ["rbac.authorization.k8s.io", "clusterroles", "ClusterRole"],
+    ["rbac.authorization.k8s.io", "clusterrolebindings", "ClusterRoleBinding"],
+];
 
 fn start(world: &World, settings: &Settings) -> Running {
     let user = User::new("system:kube-scheduler", &["system:authenticated"]);
@@ -57,9 +57,11 @@ async fn queues_that_are_installed_late_lend_and_reclaim_across_a_restart() {
     let explained = explain_configured(client, &settings, "default", "borrower").await.unwrap();
     assert_eq!(explained.held.unwrap(), "queue a: the queue does not exist; create it.");
 
-    for text in QUEUE_MANIFESTS.split("---\n").filter(|text| text.contains(DEFINITIONS.kind)) {
-        let definition: Value = kelson_common::yaml::decode(text.as_bytes()).unwrap();
-        let _: Value = client.create(&DEFINITIONS, "", &definition).await.unwrap();
+    for text in QUEUE_MANIFESTS.split("---\n") {
+        let object: Value = kelson_common::yaml::decode(text.as_bytes()).unwrap();
+        let [group, resource, kind] = INSTALLED.into_iter().find(|[.., kind]| object["kind"] == *kind).unwrap();
+        let gvr = Gvr { group, version: "v1", resource, kind, namespaced: false };
+        let _: Value = client.create(&gvr, "", &object).await.unwrap();
     }
     for name in ["a", "b"] {
         let spec = json!({"resources": {"cpu": {"quota": 1000, "limit": -1}, "memory": {"limit": -1}}});

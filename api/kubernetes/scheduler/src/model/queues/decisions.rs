@@ -67,7 +67,7 @@ impl Model {
     ) {
         let Some(spec) = self.queues.core.spec(job) else { return };
         let why: Arc<str> = describe(&spec.queue, wait).1.into();
-        let lacks_room = matches!(wait, Wait::NoRoom | Wait::OverShare | Wait::Reserved | Wait::Behind);
+        let lacks_room = matches!(wait, Wait::NoRoom | Wait::Cycling | Wait::OverShare | Wait::Reserved | Wait::Behind);
         let reason = if lacks_room { UNSCHEDULABLE } else { WAITING_FOR_QUEUE };
         self.set_group_condition(job, reason, &why);
 

@@ -57,8 +57,13 @@ impl Model {
         let mut spec = self.queues.core.spec(job).cloned().unwrap_or_default();
         spec.priority =
             classes.find_map(|name| self.queues.priority_classes.get(name).copied()).unwrap_or(view.priority);
-        spec.queue = terms.queue.or_else(|| settings.default_queue.clone())?;
-        spec.is_preemptible = terms.is_preemptible.unwrap_or(spec.priority < NON_PREEMPTIBLE);
+        // An edit takes a running job neither out of its limit nor out of the reach of reclaim.
+        let is_running = self.queues.core.is_running(job);
+        if !is_running {
+            spec.queue = terms.queue.or_else(|| settings.default_queue.clone())?;
+        }
+        spec.is_preemptible =
+            is_running && spec.is_preemptible || terms.is_preemptible.unwrap_or(spec.priority < NON_PREEMPTIBLE);
         spec.never_evicts = view.never_preempts;
         spec.minimum = group.map_or(1, |group| self.gang_minimum(group));
         spec.is_indivisible = group.and_then(|group| group.object.as_ref()).is_some_and(|one| one.is_evicted_whole);
@@ -123,6 +128,11 @@ impl Model {
             queues.changed.extend(self.pods.keys());
         }
         queues.changed.extend(queues.failed_evictions.iter().filter(|(_, at)| **at <= now).map(|(id, _)| id));
+        let edited = std::mem::take(&mut queues.edited_jobs);
+        if !edited.is_empty() {
+            let pods = self.pods.iter().filter(|(_, pod)| job_uid(&pod.view).is_some_and(|uid| edited.contains(uid)));
+            queues.changed.extend(pods.map(|(id, _)| id));
+        }
         queues.failed_evictions.retain(|_, at| now < *at);
         queues.is_status_stale |= !queues.changed.is_empty();
         for id in std::mem::take(&mut queues.changed) {
@@ -159,11 +169,15 @@ impl Model {
         let is_leaving = view.meta().is_terminating()
             || self.evicting.contains_key(&id)
             || self.queues.failed_evictions.contains_key(&id);
-        // A terminating pod has left its group, and its Job may be gone.
-        let kept = known.filter(|_| is_leaving).and_then(|(job, _)| Some((job, self.queues.core.spec(job)?.clone())));
-        let Some((job, spec)) = kept.or_else(|| Some((job, self.job_spec(job)?))) else {
+        // A placed pod stays in its job, also when it terminates or leaves its group.
+        let kept = known.and_then(|(job, _)| Some((job, self.queues.core.spec(job)?.clone())));
+        let is_kept = known.is_some_and(|(before, _)| is_leaving || before != job);
+        let current = self.job_spec(job).filter(|_| !is_kept).map(|spec| (job, spec));
+        let Some((job, spec)) = current.or(kept) else {
             self.queues.core.remove_pod(id);
-            return self.queues.set_outsider(id, Some(self.queue_request(&view)));
+            return self
+                .queues
+                .set_outsider(id, Some((self.cluster.node_name(node).clone(), self.queue_request(&view))));
         };
         let class = self.cluster.class_of_pod(id, tracked.profile_template.as_ref().unwrap_or(&view.template));
         let stage = if is_leaving { Stage::Terminating(node) } else { Stage::Running(node) };

@@ -43,7 +43,9 @@ impl Model {
     pub fn job_changed(&mut self, delta: &Delta<JobView>) {
         let before = delta.old.as_ref().and_then(|old| self.queues.jobs.remove(&old.meta().uid));
         if let Some(view) = &delta.new {
-            self.queues.have_all_changed |= before.is_some_and(|terms| terms != view.terms);
+            self.queues
+                .edited_jobs
+                .extend(before.filter(|terms| *terms != view.terms).map(|_| view.meta().uid.clone()));
             self.queues.jobs.insert(view.meta().uid.clone(), view.terms.clone());
         }
     }

@@ -203,3 +203,60 @@ fn refused_bindings_and_evictions_are_repeated_after_a_pause() {
     assert_eq!(world.settle(), "a1");
     assert_eq!(world.settle(), "b1");
 }
+
+#[test]
+fn borrowed_cpu_is_reclaimed_from_a_job_within_its_quota_of_gpus() {
+    let mut world = World::new(4);
+    for (queue, quota, cpus) in [("a", 0, 4), ("b", 2000, 1)] {
+        world.queue(queue, json!({"gpu": {"quota": 2, "limit": -1}, "cpu": {"quota": quota, "limit": -1}}));
+        let mut pod = pod(queue, queue, 1);
+        pod["spec"]["containers"][0]["resources"]["limits"]["cpu"] = cpus.into();
+        world.add(pod);
+        assert_eq!(world.settle(), queue);
+    }
+}
+
+#[test]
+fn neither_new_labels_nor_an_outsider_on_a_lost_node_prevent_reclaim() {
+    let mut world = World::new(4);
+    world.add(pod("a1", "a", 4));
+    assert_eq!(world.settle(), "a1");
+    let mut edited = world.pods["a1"].clone();
+    edited["metadata"]["labels"] = json!({"kai.scheduler/preemptibility": "non-preemptible"});
+    let mut outsider = pod("outside", "", 4);
+    outsider["spec"]["nodeName"] = "lost".into();
+    [edited, outsider, pod("b1", "b", 2)].into_iter().for_each(|pod| world.add(pod));
+    assert_eq!(world.settle(), "b1");
+}
+
+#[test]
+fn a_pod_that_never_finishes_terminating_is_given_up() {
+    let mut world = World::new(4);
+    world.queue("a", json!({"gpu": {"limit": -1}}));
+    ["a1", "a2"].into_iter().for_each(|name| world.add(pod(name, "a", 2)));
+    world.settle();
+    let mut stuck = world.pods["a1"].clone();
+    stuck["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    [stuck, pod("b1", "b", 2)].into_iter().for_each(|pod| world.add(pod));
+    assert_eq!(world.settle(), "a1 a2");
+    assert_eq!(world.status("b").conditions[1].reason, "Reclaiming");
+    world.now += 600_000;
+    assert_eq!(world.settle(), "a1 b1");
+}
+
+#[test]
+fn the_late_replacement_of_backfill_does_not_evict_the_holder_at_once() {
+    let mut world = World::new(4);
+    ["a", "b"].into_iter().for_each(|name| world.queue(name, json!({"gpu": {"limit": -1}})));
+    [pod("blocker", "b", 1), pod("large", "b", 4)].into_iter().for_each(|pod| world.add(pod));
+    world.settle();
+    world.add(pod("small", "a", 1));
+    assert_eq!(world.settle(), "blocker small");
+    let blocker = world.pods.remove("blocker").unwrap();
+    world.model.pod_changed(&Delta { old: added(&blocker).new, new: None }, world.now);
+    assert_eq!(world.settle(), "large");
+    world.add(pod("again", "a", 1));
+    assert_eq!(world.settle(), "large");
+    world.now += 3_600_000;
+    assert_eq!(world.settle(), "again");
+}

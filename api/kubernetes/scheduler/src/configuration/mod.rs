@@ -21,6 +21,7 @@ pub use crate::configuration::extensions::Extensions;
 use crate::configuration::extensions::OPTIONAL_PLUGINS;
 use crate::configuration::extensions::ProfileExtensions;
 use crate::configuration::fields::{Complaints, Fields};
+use crate::extenders;
 
 /// Supported `apiVersion`.
 pub const VERSION: &str = "kubescheduler.config.k8s.io/v1";
@@ -111,9 +112,7 @@ pub fn read_extended(
     for ignored in ["enableProfiling", "enableContentionProfiling", "delayCacheUntilActive"] {
         fields.flag(ignored);
     }
-    if fields.take("extenders").as_array().is_some_and(|extenders| !extenders.is_empty()) {
-        fields.say("extenders: Forbidden: extenders are not supported by this scheduler".into());
-    }
+    let extenders = extenders::settings::read(&mut fields);
     let leader_election = leader_election(fields.object("leaderElection"), duration);
     let kubeconfig = client_connection(fields.object("clientConnection"));
     let waits = waits(&mut fields);
@@ -133,18 +132,27 @@ pub fn read_extended(
     if !queues.iter().all(|one| one.agrees_with(queues[0])) {
         fields.say("profiles: Forbidden: the args of Queues may differ only in defaultQueue".into());
     }
+    if !queues.is_empty() && extenders.iter().any(|extender| extender.examines_nodes() || extender.preempt.is_some()) {
+        fields.say("extenders: Forbidden: with the plugin Queues an extender can only bind; remove one of them".into());
+    }
+    // As in kube-scheduler, these replace `ignoredResources` of the profiles.
+    let ignored: Vec<_> = extenders.iter().flat_map(|extender| &extender.ignored_resources).cloned().collect();
+    if !ignored.is_empty() {
+        profiles.iter_mut().for_each(|profile| profile.core.ignored_resources.clone_from(&ignored));
+    }
     drop(fields);
     complaints.into_result()?;
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
     Ok((
         Configuration { leader_election, kubeconfig, profiles, waits },
-        Extensions { profiles: optional, written_profiles, parallelism },
+        Extensions { profiles: optional, written_profiles, extenders, parallelism },
     ))
 }
 
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {
     let mut read = |name: &str, default: u64| {
-        let Some(text) = fields.text(name) else { return Duration::from_secs(default) };
+        // Go encodes an unset field as its zero value.
+        let Some(text) = fields.text(name).filter(|text| text != "0s") else { return Duration::from_secs(default) };
         duration(&text).unwrap_or_else(|why| {
             fields.invalid(name, format!("{text:?}"), &why);
             Duration::from_secs(default)
@@ -153,25 +161,26 @@ fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Dur
     let lease_duration = read("leaseDuration", 15);
     let renew_deadline = read("renewDeadline", 10);
     let retry_period = read("retryPeriod", 2);
-    if renew_deadline >= lease_duration {
+    let elect = fields.flag("leaderElect").unwrap_or(true);
+    if elect && renew_deadline >= lease_duration {
         let value = format!("{lease_duration:?}");
         fields.invalid("leaseDuration", value, "LeaseDuration must be greater than RenewDeadline");
     }
-    if retry_period >= renew_deadline {
+    if elect && retry_period >= renew_deadline {
         let value = format!("{renew_deadline:?}");
         fields.invalid("renewDeadline", value, "RenewDeadline must be greater than RetryPeriod");
     }
     for (name, only) in [("resourceLock", "leases"), ("resourceNamespace", "kube-system")] {
-        if let Some(value) = fields.text(name).filter(|value| value != only) {
+        if let Some(value) = fields.text(name).filter(|value| !value.is_empty() && value != only) {
             fields.invalid(name, format!("{value:?}"), &format!("must be {only:?}"));
         }
     }
     LeaderElection {
-        elect: fields.flag("leaderElect").unwrap_or(true),
+        elect,
         lease_duration,
         renew_deadline,
         retry_period,
-        name: fields.text("resourceName").unwrap_or_else(|| "kube-scheduler".into()),
+        name: fields.text("resourceName").filter(|name| !name.is_empty()).unwrap_or_else(|| "kube-scheduler".into()),
     }
 }
 
@@ -290,6 +299,16 @@ mod tests {
     }
 
     #[test]
+    fn zero_values_of_the_election_are_its_defaults() {
+        let election = |fields| read(file(json!({"leaderElection": fields})), seconds).unwrap().leader_election;
+        assert_eq!(
+            election(json!({"leaseDuration": "0s", "resourceLock": "", "resourceName": ""})),
+            election(json!({}))
+        );
+        assert!(!election(json!({"leaderElect": false, "leaseDuration": "1s"})).elect);
+    }
+
+    #[test]
     fn what_is_no_field_is_named_with_its_path() {
         refused(
             json!({"profiles": [{"schedulerNam": "x"}, {"plugins": {"score": {"enable": []}}}], "leaderElection": {"x": 1}}),
@@ -316,8 +335,9 @@ mod tests {
             "profiles[1].schedulerName: Duplicate value: \"a\"",
         );
         refused(
-            json!({"extenders": [{"urlPrefix": "http://x"}]}),
-            "extenders: Forbidden: extenders are not supported by this scheduler",
+            json!({"extenders": [{"urlPrefix": "http://x", "filterVerb": "f"}],
+                "profiles": [{"plugins": {"multiPoint": {"enabled": [{"name": "Queues"}]}}}]}),
+            "extenders: Forbidden: with the plugin Queues an extender can only bind; remove one of them",
         );
         refused(
             json!({"profiles": [{"plugins": {"score": {"enabled": [{"name": "MyPlugin"}]}}}]}),

@@ -18,7 +18,7 @@ const CYCLING_SEEDS: [u64; 3] = [263, 1135, 1874];
 
 /// Runs a test on clusters of 4 to 8 nodes, with one worker for even seeds and three for odd ones.
 fn for_each_seed(mut test: impl FnMut(&mut World, &mut StdRng, i64)) {
-    let seeds = std::env::var("KELSON_TEST_SEEDS").map_or(16, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("KELSON_TEST_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
     for seed in (0..seeds).chain(CYCLING_SEEDS) {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);

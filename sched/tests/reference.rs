@@ -169,6 +169,16 @@ impl Pair {
         for (name, slice) in &self.naive.gear.slices {
             self.core.set_resource_slice(name, Some(slice.clone()));
         }
+        if rng.random_bool(0.2) {
+            // Two classes exchange their selectors.
+            let mut classes = self.naive.gear.classes.values_mut();
+            if let Some((first, last)) = classes.next().zip(classes.last()) {
+                std::mem::swap(first, last);
+            }
+            for (name, class) in &self.naive.gear.classes {
+                self.core.set_device_class(name, Some(class.clone()));
+            }
+        }
         let namespace = pick(rng, &gear::NAMESPACES).into();
         let at = rng.random_range(0..6);
         let key: disks::Key = (namespace, format!("claim-{at}").into());

@@ -1,6 +1,6 @@
 //! Journal of changed nodes. Rankings read it to stay sorted without a rescan of all nodes.
 //!
-//! Workers append entries while they claim nodes, and each ranking reads from its own position. The journal keeps only
+//! Each claim or release on a node adds an entry, and each ranking reads from its own position. The journal keeps only
 //! the newest entries. A ranking that has fallen behind them is rebuilt.
 
 use crate::nodes::ledger::NodeId;

@@ -1,9 +1,9 @@
 //! Resource ledger with one column per resource and one row per node. Claims use compare-and-swap.
 //!
 //! A claim takes amounts from several columns in column order. If one column has too little left, the claim returns
-//! what it took. Therefore the claims on a column never exceed its capacity, with any number of workers. A claim can
-//! fail because of a concurrent claim that is rolled back afterwards, so a batch tries such pods again alone
-//! (`Cluster::schedule`). Two claims cannot fail because of each other, since all claims use the same column order.
+//! what it took. Therefore the claims on a column never exceed its capacity, with any number of workers. Two claims
+//! cannot fail because of each other, since all claims use the same column order. In a batch only the thread that
+//! commits makes claims.
 
 use crate::sync::{AtomicI64, Ordering};
 

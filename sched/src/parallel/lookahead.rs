@@ -107,3 +107,41 @@ fn plan<'a>(
     }
     planned.into_iter().map(|class| Evaluation::new(state, rankings, class)).collect()
 }
+
+#[cfg(all(test, loom))]
+mod loom_tests {
+    use std::sync::Arc;
+
+    use crate::{Cluster, Decision, NodeSpec, Pod, PodId, PodRequests, PodTemplate, Resources};
+
+    fn cpu(milli_cpu: i64) -> Resources {
+        Resources { milli_cpu, ..Resources::default() }
+    }
+
+    fn place_competing_pods() {
+        let mut cluster = Cluster::new(2, 1).with_work_per_worker(0);
+        cluster.upsert_node(&NodeSpec { name: "node".into(), pods: 10, allocatable: cpu(5), ..NodeSpec::default() });
+        let node = cluster.node("node").unwrap();
+        let pods = [4, 3, 1].map(|milli_cpu| {
+            let requests = PodRequests { resources: cpu(milli_cpu), ..PodRequests::default() };
+            let class = cluster.class(&Arc::new(PodTemplate { requests, ..PodTemplate::default() }));
+            Pod { id: PodId(milli_cpu as u64), class, priority: milli_cpu as i32 }
+        });
+        let is_bound = |decision: &Decision| matches!(decision, Decision::Bound(_));
+
+        assert!(!cluster.schedule_gang(&pods[..2], 2).iter().any(is_bound));
+        assert_eq!(cluster.usage(node).pods, 0, "the gang is rolled back");
+
+        assert!(cluster.schedule(&pods).iter().map(is_bound).eq([true, false, true]));
+        assert_eq!(cluster.usage(node).requested.milli_cpu, 5);
+        assert!(cluster.parallel_evaluations() > 0);
+    }
+
+    #[test]
+    fn no_interleaving_overcommits_a_node_splits_a_gang_or_inverts_priorities() {
+        let mut model = loom::model::Builder::new();
+        model.preemption_bound = Some(2);
+        model.max_branches = 10_000;
+        model.check(place_competing_pods);
+    }
+}

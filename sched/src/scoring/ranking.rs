@@ -266,8 +266,8 @@ impl NodeRanking {
         self.key.clear();
         self.key.extend([i64::from(shape.soft_taints), shape.affinity_weight]);
         self.topology.cells(id, &mut self.key);
-        // Successive nodes are often equal.
-        if self.groups.get(self.last_group as usize).is_some_and(|group| *group.key == *self.key) {
+        // Successive nodes are often equal. Keys are too short for `memcmp`, which `==` would call.
+        if self.groups.get(self.last_group as usize).is_some_and(|group| group.key.iter().eq(&self.key)) {
             return self.last_group;
         }
         if let Some(group) = self.by_key.get(self.key.as_slice()) {

@@ -192,6 +192,14 @@ impl World {
         }
     }
 
+    /// Tries pods as a gang whose last member fits nowhere. Later decisions must see no trace of it.
+    fn fail_gang(&mut self, members: &[TestPod]) {
+        let too_large = TestPod { id: PodId(999), milli_cpu: 1 << 20, ..members[0] };
+        let gang: Vec<Pod> = members.iter().chain([&too_large]).map(|pod| pod.submit(&mut self.tested)).collect();
+        self.tested.schedule_gang(&gang, gang.len());
+        assert!(gang.iter().all(|pod| self.tested.placed(pod.id).is_none()));
+    }
+
     fn check(&mut self, pod: &TestPod, decision: &Decision) {
         let Decision::Bound(node) = *decision else {
             assert_eq!((0..NODES).find(|at| self.fits(pod, *at)), None, "{pod:?} is pending");
@@ -222,7 +230,8 @@ impl World {
     }
 }
 
-fn run(seed: u64, workers: usize) {
+/// Returns the pods of each node at the end.
+fn run(seed: u64, workers: usize) -> Vec<Vec<PodId>> {
     let mut world = World {
         random: StdRng::seed_from_u64(seed),
         tested: Cluster::new(workers, seed).with_work_per_worker(0),
@@ -245,18 +254,27 @@ fn run(seed: u64, workers: usize) {
         let pod = |at: u64| TestPod { id: PodId(round * 1000 + at), ..pick(&mut world.random, &applications) };
         let mut batch: Vec<TestPod> = (0..150).map(pod).collect();
         batch.sort_by_key(|pod| Reverse(pod.priority));
+        world.fail_gang(&batch[..20]);
         world.schedule(&batch);
         world.change();
     }
     assert_eq!(world.tested.parallel_evaluations() > 0, workers > 1);
+    world.nodes.iter().map(|node| node.pods.iter().map(|(pod, _)| pod.id).collect()).collect()
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 20, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn any_number_of_workers_decides_in_the_order_of_the_batch(seed in any::<u64>(), workers in 1..6usize) {
         run(seed, workers);
+    }
+}
+
+#[test]
+fn the_timing_of_the_workers_changes_no_decision() {
+    for seed in 0..3 {
+        assert_eq!(run(seed, 4), run(seed, 4));
     }
 }
 

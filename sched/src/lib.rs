@@ -16,12 +16,14 @@
 //! assert!(matches!(decisions[0], Decision::Bound(node) if &**cluster.node_name(node) == "node-1"));
 //! ```
 
+mod advice;
 mod cluster;
 mod deprecated;
 mod devices;
 mod groups;
 mod interner;
 mod nodes;
+mod packing;
 mod parallel;
 mod pipeline;
 mod pods;
@@ -38,6 +40,7 @@ mod topology;
 mod volumes;
 mod worker;
 
+pub use advice::NodeAdvice;
 pub use cluster::explain::{Explanation, NodeExplanation, PluginScore};
 pub use cluster::placed_pods::PodState;
 pub use cluster::preemption::{DisruptionBudget, Preemption, PreemptionCost};
@@ -57,6 +60,7 @@ pub use groups::trial::Trial;
 pub use nodes::ledger::NodeId;
 pub use nodes::selector::{NodeSelectorTerm, Operator, Requirement};
 pub use nodes::taint::{Taint, TaintEffect, Toleration, TolerationOperator};
+pub use packing::settings::PackingSettings;
 pub use parallel::pool::MAX_WORKERS;
 pub use pods::class::{Pod, PodClass};
 pub use pods::resources::{ContainerRequests, DEFAULT_MEMORY, DEFAULT_MILLI_CPU, PodRequests, Resources};

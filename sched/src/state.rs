@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::advice::NodeAdvice;
 use crate::devices::inventory::DeviceInventory;
 use crate::interner::{Interner, Symbol};
 use crate::nodes::columns::{ColumnKind, EPHEMERAL_STORAGE, MEMORY, MILLI_CPU, PODS, ResourceColumns};
@@ -56,6 +57,8 @@ pub(crate) struct Node {
 #[derive(Debug)]
 pub(crate) struct ClusterState {
     pub rules: ReleaseRules,
+    /// Outside filters and scores by class id. Mostly empty.
+    pub advice: FxHashMap<u64, NodeAdvice>,
     pub ledger: ResourceLedger,
     pub columns: ResourceColumns,
     pub journal: ChangeJournal,
@@ -64,6 +67,8 @@ pub(crate) struct ClusterState {
     pub pod_counts: PodCounts,
     pub volumes: VolumeState,
     pub devices: DeviceInventory,
+    /// The profiles with `GPUPacking`, by index.
+    pub packed_profiles: Vec<usize>,
     /// Incremented when a namespace may match selectors differently.
     pub namespace_epoch: u64,
     pub images: Interner,
@@ -88,6 +93,7 @@ impl ClusterState {
         taint_sets.acquire(&[]);
         ClusterState {
             rules: ReleaseRules::default(),
+            advice: FxHashMap::default(),
             ledger,
             columns,
             journal: ChangeJournal::new(),
@@ -96,6 +102,7 @@ impl ClusterState {
             pod_counts: PodCounts::default(),
             volumes: VolumeState::default(),
             devices: DeviceInventory::default(),
+            packed_profiles: Vec::new(),
             namespace_epoch: 0,
             images: Interner::default(),
             image_epoch: 0,

@@ -4,6 +4,8 @@ mod commands;
 mod devices;
 mod kills;
 mod real;
+mod replay;
+mod settings;
 mod standalone;
 mod upstream;
 mod volumes;

@@ -16,6 +16,7 @@ mod driver;
 mod events;
 mod explain;
 mod explain_waits;
+mod extenders;
 mod features;
 mod kinds;
 mod metrics;
@@ -27,6 +28,7 @@ mod quarantine;
 mod queues;
 mod raw;
 mod reflectors;
+pub mod replay;
 #[cfg(test)]
 mod request_tests;
 mod retry;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::configuration::fields::Fields;
 use crate::configuration::pod_groups;
+use crate::extenders::settings::Extender;
 use crate::pod_groups::settings::GroupSettings;
 use crate::queues::settings::QueueSettings;
 
@@ -25,6 +26,7 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
         },
     },
     // Packing.
+    super::packing::PACKING,
 ];
 
 /// The part of a configuration file that [`super::Configuration`] does not hold.
@@ -35,6 +37,8 @@ pub struct Extensions {
     pub(crate) profiles: Vec<ProfileExtensions>,
     /// `profiles` as the file has it, or null.
     pub(crate) written_profiles: serde_json::Value,
+    /// In the order of their calls.
+    pub(crate) extenders: Vec<Extender>,
     /// `parallelism`, at least 1.
     pub parallelism: Option<usize>,
 }
@@ -49,6 +53,7 @@ pub(crate) struct ProfileExtensions {
     // Queues.
     pub queues: Option<QueueSettings>,
     // Packing.
+    pub packing: Option<kelson_sched::PackingSettings>,
 }
 
 impl ProfileExtensions {
@@ -85,6 +90,6 @@ impl Extensions {
 
     /// Whether a scheduler without these settings makes the same decisions.
     pub fn is_empty(&self) -> bool {
-        self.profiles.iter().all(ProfileExtensions::is_empty)
+        self.extenders.is_empty() && self.profiles.iter().all(ProfileExtensions::is_empty)
     }
 }

@@ -56,7 +56,10 @@ impl PlacementWorker {
 
     /// Chooses the node with the best score and claims it. Returns `None` if no node is feasible.
     pub fn place(&mut self, state: &ClusterState, class: &PodClass) -> Option<NodeId> {
-        self.choose(state, class).filter(|id| state.claim(*id, class))
+        let id = self.choose(state, class)?;
+        let is_claimed = state.claim(id, class);
+        debug_assert!(is_claimed, "the chosen node has room");
+        is_claimed.then_some(id)
     }
 
     /// Returns a node with the best score. `None` if no node is feasible.

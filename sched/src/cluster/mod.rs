@@ -312,7 +312,9 @@ impl Cluster {
 
         let mut chosen = Vec::with_capacity(pods.len());
         let mut failed = FailedClasses::default();
-        for window in pods.chunks(lookahead::window(&self.state, &self.pool)) {
+        while chosen.len() < pods.len() {
+            let end = chosen.len() + lookahead::window(&self.state, &self.worker.rankings, &self.pool);
+            let window = &pods[chosen.len()..end.min(pods.len())];
             if self.pool.workers() > 1 && window.len() > 1 {
                 // A nominated pod mostly gets its node without a look at the others.
                 let needs_choice =

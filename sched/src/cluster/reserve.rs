@@ -166,9 +166,9 @@ impl Cluster {
         let device_filter = DeviceFilter::new(&self.state, &pod.class);
         let packing = self.worker.packing.of(&pod.class);
         let preferred = packing.map_or_else(Vec::new, |plugin| plugin.preferred_devices(&self.state, &pod.class, node));
-        let mut devices = device_filter
-            .and_then(|device_filter| device_filter.plan(&self.state, node, &preferred).ok())
-            .unwrap_or_default();
+        let plan = device_filter.map(|device_filter| device_filter.plan(&self.state, node, &preferred));
+        debug_assert!(!matches!(plan, Some(Err(_))), "the chosen node has the devices: {plan:?}");
+        let mut devices = plan.and_then(Result::ok).unwrap_or_default();
         if let Some((name, _)) = devices.last_mut().filter(|(name, _)| **name == *EXTENDED_RESOURCE_CLAIM) {
             // Pods of one class need a pending allocation each.
             *name = format!("{EXTENDED_RESOURCE_CLAIM}{}", pod.id.0).into();

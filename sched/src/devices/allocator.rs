@@ -27,6 +27,8 @@ use crate::volumes::state::Key;
 const MAX_RESULTS: usize = 32;
 /// Maximum number of attempts to assign a device on one node, over all combinations.
 const MAX_STEPS: usize = 1 << 17;
+/// Message for a search that exceeds [`MAX_STEPS`].
+pub(super) const TIMED_OUT: &str = "timed out trying to allocate devices";
 /// End of kube-scheduler's message for a selector that reads a missing attribute.
 const MISSING_KEY_HINT: &str = ". consider using CEL optional chaining (.? followed by orValue()) or guarding the check with has() for optional fields";
 /// Maximum number of subrequests per request (`FirstAvailableDeviceRequestMaxSize` of the API).
@@ -387,7 +389,7 @@ impl<'a> Allocator<'a> {
     fn assign(&mut self, assignment: Assignment, required: bool) -> Result<bool, Reason> {
         self.steps += 1;
         if self.steps > MAX_STEPS {
-            return refuse("timed out trying to allocate devices".to_string());
+            return refuse(TIMED_OUT.to_string());
         }
         let device = self.candidates[assignment.candidate].device;
         let (request, choice) = self.choice(assignment);

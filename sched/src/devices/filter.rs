@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use crate::devices::allocator::{Allocator, UnallocatedClaim, allocation_score, full_name, refuse};
+use crate::devices::allocator::{Allocator, TIMED_OUT, UnallocatedClaim, allocation_score, full_name, refuse};
 use crate::devices::objects::{
     AllocationMode, DeviceBackedResource, DevicePlan, DeviceRequest, DeviceSubRequest, EXTENDED_RESOURCE_CLAIM,
     PodResourceClaim, ResourceClaim,
@@ -158,6 +158,7 @@ impl DeviceFilter {
         let cached = self.results.as_ref().and_then(|results| results.get(&state.devices.table.versions, id));
         let score = match cached.map_or_else(|| self.search(state, id), Ok)? {
             SearchResult::NothingToAllocate => 0,
+            SearchResult::TimedOut => return refuse(TIMED_OUT.to_owned()),
             SearchResult::NoDevices => return Err(Reason::Devices),
             SearchResult::Found { score } => self.score + score,
         };
@@ -172,6 +173,7 @@ impl DeviceFilter {
             Ok(None) => SearchResult::NothingToAllocate,
             Ok(Some(allocator)) => SearchResult::Found { score: allocator.score() },
             Err(Reason::Devices) => SearchResult::NoDevices,
+            Err(Reason::Refused(_, message)) if *message == *TIMED_OUT => SearchResult::TimedOut,
             Err(reason) => return Err(reason),
         };
         self.results.iter().for_each(|results| results.put(&state.devices.table.versions, id, result));

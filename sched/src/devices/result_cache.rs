@@ -24,13 +24,15 @@ const MAX_SHAPES: usize = 1024;
 const UNKNOWN: u16 = 0;
 const NOTHING_TO_ALLOCATE: u16 = 1;
 const NO_DEVICES: u16 = 2;
-const FIRST_SCORE: u16 = 3;
+const TIMED_OUT: u16 = 3;
+const FIRST_SCORE: u16 = 4;
 
-/// Result of the allocator on one node. Errors are not cached, because their messages name the claim.
+/// Result of the allocator on one node. Other errors are not cached, because their messages name the claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SearchResult {
     NothingToAllocate,
     NoDevices,
+    TimedOut,
     Found { score: i64 },
 }
 
@@ -55,6 +57,7 @@ impl ShapeResults {
             UNKNOWN => None,
             NOTHING_TO_ALLOCATE => Some(SearchResult::NothingToAllocate),
             NO_DEVICES => Some(SearchResult::NoDevices),
+            TIMED_OUT => Some(SearchResult::TimedOut),
             code => Some(SearchResult::Found { score: i64::from(code - FIRST_SCORE) }),
         }
     }
@@ -64,6 +67,7 @@ impl ShapeResults {
         let code = match result {
             SearchResult::NothingToAllocate => NOTHING_TO_ALLOCATE,
             SearchResult::NoDevices => NO_DEVICES,
+            SearchResult::TimedOut => TIMED_OUT,
             SearchResult::Found { score } => u16::try_from(score + i64::from(FIRST_SCORE)).unwrap_or(UNKNOWN),
         };
         if let Some(word) = self.by_node.get(node.index()) {

@@ -4,6 +4,7 @@
 //! guess here costs time and changes no decision.
 
 use std::cmp::Reverse;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::devices::filter::DeviceFilter;
 use crate::parallel::pool::WorkerPool;
@@ -19,6 +20,8 @@ use crate::worker::is_rankable;
 /// examine the nodes of all earlier ones.
 const PODS_PER_WORKER: usize = 32;
 const MAX_WINDOW: usize = 128;
+/// Maximum size of the new rankings of a window. The cache keeps that much when it drops rankings.
+const MAX_NEW_ENTRIES: usize = MAX_RANKED_NODES / 2;
 /// Cost of a node for a class with spread or affinity, relative to a class without.
 const CONSTRAINED_NODE_COST: usize = 4;
 /// Work below which a ranking is left to its commit, as a share of the work for a helper. Moving it to the cache of
@@ -43,10 +46,13 @@ impl<'a> Evaluation<'a> {
         Evaluation { class, ranking: None, devices, work }
     }
 
-    fn run(&mut self, state: &ClusterState) {
+    fn run(&mut self, state: &ClusterState, new_entries: &AtomicUsize) {
         self.ranking.take_if(|ranking| !ranking.update(state, self.class));
-        let ranking = self.ranking.get_or_insert_with(|| NodeRanking::new(state, self.class));
-        if let Some(devices) = self.devices.take() {
+        if self.ranking.is_none() && new_entries.load(Ordering::Relaxed) < MAX_NEW_ENTRIES {
+            let ranking = self.ranking.insert(NodeRanking::new(state, self.class));
+            new_entries.fetch_add(ranking.size(), Ordering::Relaxed);
+        }
+        if let Some((ranking, devices)) = self.ranking.as_mut().zip(self.devices.take()) {
             // The choice is dropped. The allocator's results on the way to it stay in their cache.
             ranking.best_passing(state, self.class, &ClaimFilters::of_devices(devices), 0);
         }
@@ -54,8 +60,8 @@ impl<'a> Evaluation<'a> {
 }
 
 /// Returns the number of pods to evaluate together. Their rankings must fit into the cache.
-pub(crate) fn window(state: &ClusterState, pool: &WorkerPool) -> usize {
-    let fitting = MAX_RANKED_NODES / 2 / (CONSTRAINED_NODE_COST * state.nodes.len()).max(1);
+pub(crate) fn window(state: &ClusterState, rankings: &RankingCache, pool: &WorkerPool) -> usize {
+    let fitting = MAX_NEW_ENTRIES / rankings.recent_size.max(state.nodes.len()).max(1);
     (PODS_PER_WORKER * pool.workers()).min(fitting).clamp(2, MAX_WINDOW)
 }
 
@@ -77,7 +83,8 @@ pub(crate) fn evaluate<'a>(
     // With the largest first, the workers finish at about the same time.
     let mut by_work: Vec<&mut Evaluation<'_>> = evaluations.iter_mut().collect();
     by_work.sort_unstable_by_key(|one| Reverse(one.work));
-    pool.for_each(helpers, &mut by_work, |one| one.run(state));
+    let new_entries = AtomicUsize::new(0);
+    pool.for_each(helpers, &mut by_work, |one| one.run(state, &new_entries));
     for Evaluation { class, ranking, .. } in evaluations {
         ranking.into_iter().for_each(|ranking| rankings.insert(class, ranking));
     }

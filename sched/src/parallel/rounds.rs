@@ -107,3 +107,21 @@ impl RoundHelper {
         }
     }
 }
+
+#[cfg(all(test, loom))]
+mod loom_tests {
+    use super::*;
+
+    /// Waking a thread orders memory too, so only this case depends on the orderings at the start of a round.
+    #[test]
+    fn a_helper_that_was_not_woken_sees_the_whole_task() {
+        loom::model(|| {
+            let mut owner = RoundOwner::new();
+            let mut helper = owner.helper();
+            thread::spawn(move || helper.help());
+            let runs = AtomicU64::new(0);
+            owner.run(&|| _ = runs.fetch_add(1, Ordering::Relaxed), thread::yield_now);
+            assert!(matches!(runs.load(Ordering::Relaxed), 1 | 2));
+        });
+    }
+}

@@ -96,10 +96,10 @@ impl PodTemplate {
             // These decide which pods are counted. `TopologyCounts::retarget` compares the counts that result.
             namespace: _,
             labels: _,
-            affinity: _,
-            anti_affinity: _,
-            preferred_affinity: _,
-            preferred_anti_affinity: _,
+            affinity,
+            anti_affinity,
+            preferred_affinity,
+            preferred_anti_affinity,
             // `ClaimFilters` checks these on the ranked nodes.
             volumes: _,
             claims: _,
@@ -108,8 +108,11 @@ impl PodTemplate {
         } = self;
         let spread: Vec<_> =
             spread.iter().map(|one| (&one.topology_key, one.hard, one.honor_affinity, one.honor_taints)).collect();
+        let weighted = preferred_affinity.iter().chain(preferred_anti_affinity).map(|(_, term)| term);
+        let terms = affinity.iter().chain(anti_affinity).chain(weighted);
+        let topology_keys: Vec<_> = terms.map(|term| &term.topology_key).collect();
         let nodes = (node_name, node_selector, required, preferred, tolerations, features);
-        (requests, device_backed, host_ports, images, profile, nodes, spread, spread_defaulted)
+        (requests, device_backed, host_ports, images, profile, nodes, spread, spread_defaulted, topology_keys)
     }
 
     pub(crate) fn has_volumes(&self) -> bool {

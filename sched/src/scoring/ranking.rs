@@ -55,19 +55,38 @@ impl NodeGroup {
         Some(word * 64 + 63 - self.filled[word].leading_zeros() as usize)
     }
 
-    /// Returns the nodes with their node-local scores, best first. `random` selects the first of each bucket.
-    fn descending(&self, random: u64) -> impl Iterator<Item = (i64, NodeId)> {
-        let buckets = self.buckets[..self.highest_bucket().map_or(0, |top| top + 1)].iter().enumerate().rev();
-        buckets.filter(|(_, nodes)| !nodes.is_empty()).flat_map(move |(score, nodes)| {
-            let (last, first) = nodes.split_at((random % nodes.len() as u64) as usize);
-            first.iter().chain(last).map(move |id| (score as i64, *id))
-        })
+    /// Calls `visit` with the node-local score of each node, best first, until it returns false. Equal nodes come in
+    /// random order, so each of those that pass a filter is the first with the same probability.
+    fn descend(
+        &mut self,
+        positions: &mut [RankPosition],
+        random: &mut u64,
+        mut visit: impl FnMut(i64, NodeId) -> bool,
+    ) {
+        let Some(top) = self.highest_bucket() else { return };
+        for (score, nodes) in self.buckets[..=top].iter_mut().enumerate().rev() {
+            for at in 0..nodes.len() {
+                let other = at + draw(random, nodes.len() - at);
+                nodes.swap(at, other);
+                positions[nodes[at].index()].at = at as u32;
+                positions[nodes[other].index()].at = other as u32;
+                if !visit(score as i64, nodes[at]) {
+                    return;
+                }
+            }
+        }
     }
 }
 
+/// Advances a linear congruential generator. Returns a number below `bound`, which is at most 2^32.
+fn draw(random: &mut u64, bound: usize) -> usize {
+    *random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+    (((*random >> 32) * bound as u64) >> 32) as usize
+}
+
 /// The best of the nodes that pass the filters for claims and have the same raw values for all normalized scores.
-struct Finalist<'a> {
-    key: &'a [i64],
+struct Finalist {
+    group: usize,
     devices: i64,
     /// Number of such nodes that were examined.
     nodes: usize,
@@ -336,7 +355,7 @@ impl NodeRanking {
         state: &ClusterState,
         class: &PodClass,
         filters: &ClaimFilters,
-        random: u64,
+        mut random: u64,
     ) -> Option<NodeId> {
         if filters.refuses() {
             return None;
@@ -346,31 +365,30 @@ impl NodeRanking {
         // constraints depend on the number of all nodes that pass.
         let needs_all = filters.scores_vary() || self.topology.has_soft_spread() && self.feasible.len() > 1;
 
-        let mut finalists: Vec<Finalist<'_>> = Vec::new();
-        for group in self.feasible.iter().map(|at| &self.groups[*at as usize]) {
+        let mut finalists: Vec<Finalist> = Vec::new();
+        for group in self.feasible.iter().map(|at| *at as usize) {
             let first = finalists.len();
-            let passing =
-                group.descending(random).filter_map(|(score, id)| Some((score, id, filters.scores(state, class, id)?)));
-            for (node_local, id, ClaimScores { devices, storage }) in
-                passing.take(if needs_all { usize::MAX } else { 1 })
-            {
-                let new = Finalist { key: &group.key, devices, nodes: 1, id, score: node_local + storage };
+            self.groups[group].descend(&mut self.positions, &mut random, |node_local, id| {
+                let Some(ClaimScores { devices, storage }) = filters.scores(state, class, id) else { return true };
+                let new = Finalist { group, devices, nodes: 1, id, score: node_local + storage };
                 match finalists[first..].iter_mut().find(|known| known.devices == devices) {
                     Some(known) if new.score > known.score => *known = Finalist { nodes: known.nodes + 1, ..new },
                     Some(known) => known.nodes += 1,
                     None => finalists.push(new),
                 }
-            }
+                needs_all
+            });
         }
 
-        self.normalizer.prepare(class, &self.topology, finalists.iter().map(|one| (one.key, one.nodes)));
+        let key = |one: &Finalist| &*self.groups[one.group].key;
+        self.normalizer.prepare(class, &self.topology, finalists.iter().map(|one| (key(one), one.nodes)));
         let max_devices = finalists.iter().map(|one| one.devices).max()?;
         let weights = &class.profile.weights;
-        let total = |(at, one): &(usize, &Finalist<'_>)| {
+        let total = |(at, one): &(usize, &Finalist)| {
             let devices = weights.dynamic_resources * plugins::normalized_devices(one.devices, max_devices);
-            one.score + devices + self.normalizer.normalized(*at, one.key).total(weights)
+            one.score + devices + self.normalizer.normalized(*at, key(one)).total(weights)
         };
-        finalists.iter().enumerate().max_by_key(total).map(|(_, one)| one.id)
+        finalists.iter().enumerate().max_by_key(|one| (total(one), draw(&mut random, 1 << 32))).map(|(_, one)| one.id)
     }
 
     /// Reads the memory that the next choices will need, for the given random numbers. In large clusters this memory is

@@ -8,7 +8,7 @@ use crate::pods::class::PodClass;
 use crate::scoring::ranking::NodeRanking;
 use crate::state::ClusterState;
 
-/// Maximum number of entries in all rankings, 12 bytes each. The least recently used rankings are dropped.
+/// Maximum number of entries in all rankings, 12 to 24 bytes each. The least recently used rankings are dropped.
 pub(crate) const MAX_RANKED_NODES: usize = 4 << 20;
 /// Fixed cost of taking over a ranking, in moved nodes.
 const TAKEOVER_COST: usize = 16;
@@ -22,6 +22,8 @@ pub(crate) struct RankingCache {
     /// The class whose ranking others can take over, by `PodClass::ranking_hash`. It may have none.
     lenders: FxHashMap<u64, u64>,
     ranked_nodes: usize,
+    /// Size of the largest of the rankings that were added last.
+    pub recent_size: usize,
     clock: u64,
 }
 
@@ -63,6 +65,7 @@ impl RankingCache {
 
     /// Adds the ranking of a class that has none.
     pub fn insert(&mut self, class: &PodClass, mut ranking: NodeRanking) {
+        self.recent_size = ranking.size().max(self.recent_size - self.recent_size / 16);
         self.evict_rankings(ranking.size());
         self.ranked_nodes += ranking.size();
         self.clock += 1;

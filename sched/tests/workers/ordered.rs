@@ -119,6 +119,20 @@ fn claim(amount: i64) -> ResourceClaim {
     }
 }
 
+fn slice(at: usize, gpus: usize) -> ResourceSlice {
+    let capacity = DeviceCapacity { name: "share".into(), total: WHOLE_GPU, ..DeviceCapacity::default() };
+    let gpu = |at| Device { name: name(at), is_shared: true, consumable: vec![capacity.clone()], ..Device::default() };
+    ResourceSlice {
+        driver: "gpu.com".into(),
+        pool: name(at),
+        generation: 1,
+        slices: 1,
+        reach: NodeSelection::Node(name(at)),
+        devices: (0..gpus).map(gpu).collect(),
+        counters: Vec::new(),
+    }
+}
+
 struct World {
     random: StdRng,
     tested: Cluster,
@@ -144,18 +158,7 @@ impl World {
             pods: 110,
             ..NodeSpec::default()
         };
-        let capacity = DeviceCapacity { name: "share".into(), total: WHOLE_GPU, ..DeviceCapacity::default() };
-        let gpu =
-            |at| Device { name: name(at), is_shared: true, consumable: vec![capacity.clone()], ..Device::default() };
-        let slice = ResourceSlice {
-            driver: "gpu.com".into(),
-            pool: name(at),
-            generation: 1,
-            slices: 1,
-            reach: NodeSelection::Node(name(at)),
-            devices: (0..node.gpus).map(gpu).collect(),
-            counters: Vec::new(),
-        };
+        let slice = slice(at, node.gpus);
         self.in_both(|cluster| {
             cluster.upsert_node(&spec);
             cluster.set_resource_slice(&spec.name, Some(slice.clone()));
@@ -301,4 +304,26 @@ fn a_small_batch_of_varied_pods_is_shared_beside_a_nominee_and_equal_pods_are_no
     let varied: Vec<Pod> = (1..=8).map(varied).collect();
     assert!(cluster.schedule(&varied).iter().all(|decision| matches!(decision, Decision::Bound(_))));
     assert_eq!(cluster.parallel_evaluations(), 8);
+}
+
+#[test]
+fn pods_with_claims_choose_evenly_among_equal_nodes_and_zones() {
+    for rule in [Rule::None, Rule::SpreadOverZones] {
+        let mut wins = [0; 6];
+        for seed in 0..180 {
+            let mut cluster = Cluster::new(1, seed);
+            cluster.set_device_class(&"gpu".into(), Some(DeviceClass::default()));
+            for at in 0..30 {
+                let labels = vec![("zone".into(), name(at % ZONES))];
+                cluster.upsert_node(&NodeSpec { name: name(at), pods: 1, labels, ..NodeSpec::default() });
+            }
+            (0..wins.len()).for_each(|at| _ = cluster.set_resource_slice(&name(at), Some(slice(at, 1))));
+
+            let pod = TestPod { id: PodId(0), application: 0, priority: 0, milli_cpu: 0, gpu_share: 1, rule };
+            let submitted = pod.submit(&mut cluster);
+            cluster.schedule(&[submitted]);
+            wins[cluster.node_name(cluster.placed(pod.id).unwrap()).parse::<usize>().unwrap()] += 1;
+        }
+        assert!(wins.iter().all(|wins| (12..55).contains(wins)), "{rule:?}: {wins:?}");
+    }
 }

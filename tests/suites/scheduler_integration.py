@@ -19,14 +19,16 @@ from outcomes import FAILED, PASSED, SKIPPED, KnownFailures
 from releases import UPSTREAM
 from scheduler_sources import packages, prepare
 
-# Kelson's API server starts much faster. Upstream's serves the alpha APIs and the versions that Kelson lacks.
+# Kelson's API server starts much faster. Upstream's serves the alpha APIs that Kelson lacks.
 API_SERVER = """#!/bin/sh
 case "$*" in
-  *CompositePodGroup=true* | *ComparisonOperators=true* | *SchedulerPreemption=true* | *CBORServingAndStorage=true* | \\
-    *emulated-version=1.3[0-2]*) exec {upstream} "$@" ;;
+  {alpha}) exec {upstream} "$@" ;;
 esac
 exec {kelson} "$@"
 """
+ALPHA_GATES = ["TaintTolerationComparisonOperators"]
+# The tests of these gates run only with kube-scheduler.
+REFERENCE_GATES = ["CompositePodGroup", "InPlacePodVerticalScalingSchedulerPreemption"]
 
 
 def leaves(outcomes: dict[str, str]) -> dict[str, str]:
@@ -51,8 +53,10 @@ class SchedulerRunner(Runner):
         (self.programs / "etcd").symlink_to(server / "etcd")
         script = self.programs / "kube-apiserver"
         upstream = shlex.quote(str(options.peers.resolve() / script.name))
+        kelson = shlex.quote(str(server / script.name))
+        alpha = " | ".join(f"*{gate}=true*" for gate in ALPHA_GATES + (REFERENCE_GATES if options.real else []))
         script.unlink()
-        script.write_text(API_SERVER.format(upstream=upstream, kelson=shlex.quote(str(server / script.name))))
+        script.write_text(API_SERVER.format(alpha=alpha, upstream=upstream, kelson=kelson))
         script.chmod(0o755)
 
     def run_test(self, package: Package, test: str) -> dict[str, str]:

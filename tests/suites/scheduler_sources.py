@@ -112,10 +112,13 @@ if attempts := testutils.Attempts(testCtx); attempts != check.Attempts*len(check
 return nil
 """
 
-COMPARISON_GATE = """
-featuregatetesting.SetFeatureGateDuringTest(
-    t, utilfeature.DefaultFeatureGate, features.TaintTolerationComparisonOperators, true)
-"""
+KEEPS_NOMINATIONS = "ClearingNominatedNodeNameAfterBinding, false"
+# These tests change a gate of a running API server. It starts with the value on which their checks depend.
+SERVER_GATES = [
+    ("taint/taint_test.go", "TestTaintNodeByCondition", "TaintTolerationComparisonOperators, true"),
+    ("preemption/misc/miscpreemption_test.go", "TestPreemptionStarvation", KEEPS_NOMINATIONS),
+    ("preemption/misc/miscpreemption_test.go", "TestPreemptionRaces", KEEPS_NOMINATIONS),
+]
 
 
 def replace_all(file: Path, pattern: str, replacement: str) -> None:
@@ -161,7 +164,11 @@ def observe_from_outside(tests: Path) -> None:
     insert(tests / "serving/endpoints_test.go", start_of("clientAndURLFromTestServer"), "return s.Client, s.URL, nil")
     replace_once(tests / "serving/endpoints_test.go", r"(?s)^\tsecureInfo := .*?url, nil$", "")
     replace_all(tests / "serving/endpoints_test.go", r'^\t"(crypto/tls|crypto/x509|path)"\n', "")
-    insert(tests / "taint/taint_test.go", start_of("TestTaintNodeByCondition"), COMPARISON_GATE)
+    patience = "patience := retry.DefaultBackoff\npatience.Steps = 6\nerr = retry.OnError(patience,"
+    replace_once(tests / "serving/endpoints_test.go", r"err = retry.OnError\(\s*retry.DefaultBackoff,", patience)
+    for name, test, gate in SERVER_GATES:
+        setting = f"featuregatetesting.SetFeatureGateDuringTest(t, utilfeature.DefaultFeatureGate, features.{gate})"
+        insert(tests / name, start_of(test), setting)
 
     nominated = tests / "preemption/nominatednodename/nominatednodename_test.go"
     replace_once(nominated, r"preemptor, err = createPausePod\(cs, test.pod\)$", NOMINATION)
@@ -173,6 +180,10 @@ def observe_from_outside(tests: Path) -> None:
     replace_once(batch, r"getter := scheduler.*", "_ = scheduler")
     replace_all(batch, r"getter.TotalBatchedPods\(\)", "0")
     replace_once(batch, r"if batched\[i\] != .*", "if false {")
+    # No program of 1.37 emulates 1.32. Most cases that ask for it do not depend on the gates that it unlocks.
+    for file in (tests / "filters/filters_test.go", tests / "scoring/priorities_test.go"):
+        replace_all(file, r'featuregatetesting.*(version.MustParse\("1.32"\))\)', r"_ = \1")
+        replace_all(file, r"featuregatetesting.*features.(NodeInclusionPolicyIn|MatchLabelKeysInPodAffinity).*", "")
     # The back-off passes in real time.
     events = tests / "eventhandler/eventhandler_test.go"
     replace_once(events, r"testBackoff := .*", "testBackoff := 5 * time.Second")

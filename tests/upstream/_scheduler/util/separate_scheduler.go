@@ -21,6 +21,7 @@ import (
 	configv1 "k8s.io/kube-scheduler/config/v1"
 	"k8s.io/kubernetes/pkg/scheduler"
 	"k8s.io/kubernetes/pkg/scheduler/apis/config"
+	"k8s.io/kubernetes/pkg/scheduler/apis/config/latest"
 	"k8s.io/kubernetes/pkg/scheduler/apis/config/scheme"
 	"k8s.io/kubernetes/pkg/scheduler/backend/queue"
 	"k8s.io/kubernetes/test/external"
@@ -80,6 +81,10 @@ func preferPresetNodes(profile *config.KubeSchedulerProfile) {
 // StartSchedulerProgram runs a program with a configuration against the latest API server, and waits until it is ready.
 func StartSchedulerProgram(ctx context.Context, t ktesting.TB, program string, chosen *config.KubeSchedulerConfiguration) *external.Scheduler {
 	chosen = chosen.DeepCopy()
+	defaults, err := latest.Default()
+	must(t, err)
+	chosen.LeaderElection = defaults.LeaderElection
+	chosen.ClientConnection = defaults.ClientConnection
 	chosen.LeaderElection.LeaderElect = false
 	chosen.ClientConnection.Kubeconfig = external.Kubeconfig()
 	chosen.ClientConnection.QPS = ClientQPS

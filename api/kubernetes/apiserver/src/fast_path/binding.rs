@@ -6,12 +6,12 @@ use serde::Deserialize;
 
 use super::FastPath;
 use crate::admission::{self, Attributes, Operation, Plugin, Steps};
-use crate::json_scan;
 use crate::request::ApiRequest;
 use crate::request::negotiation::{self, Encoding};
 use crate::status::ApiResult;
-use crate::text_edit::{Edit, apply, insert, without_version};
+use crate::text_edit::{Edit, apply, insert, remove, without_version};
 use crate::validate::format::dns_subdomain;
+use crate::{Feature, json_scan};
 
 /// Binds a pod that is as the watch cache has it, by the guard of its revision. False: nothing was written.
 ///
@@ -30,7 +30,8 @@ pub(crate) async fn bind(request: &ApiRequest<'_>) -> ApiResult<bool> {
 
     let key = target.key();
     let Some(entry) = request.cache().get(&key) else { return Ok(false) };
-    let place = Placement { node: body.target.name, labels: &labels };
+    let ends_nomination = cluster.config.features.enabled(Feature::ClearingNominatedNodeNameAfterBinding);
+    let place = Placement { node: body.target.name, labels: &labels, ends_nomination };
     let text = bound(&entry.object_bytes(), body.metadata.uid, &place, &timestamp::now());
     let Some(text) = text.filter(|text| text.len() <= cluster.config.max_body) else { return Ok(false) };
 
@@ -109,6 +110,7 @@ struct Placement<'a> {
     node: &'a str,
     /// Labels that the pod gets, in the order of names.
     labels: &'a [(&'static str, String)],
+    ends_nomination: bool,
 }
 
 /// The stored text of a pod once it is bound to a node, from its text as it is served (with its resource version).
@@ -133,6 +135,11 @@ fn bound(pod: &[u8], uid: &str, place: &Placement<'_>, now: &str) -> Option<Vec<
         })?,
         scheduled(pod, status?, now)?,
     ];
+    if let Some(node) = json_scan::member(pod, status?, "nominatedNodeName").filter(|_| place.ends_nomination) {
+        // The removal of a last member takes the comma before it, which new conditions may need.
+        (pod.get(node.end) == Some(&b',')).then_some(())?;
+        edits.push(remove(pod, "nominatedNodeName", &node)?);
+    }
     add_labels(pod, metadata?, place.labels, &mut edits)?;
     apply(pod, edits)
 }
@@ -157,11 +164,8 @@ fn add_labels(pod: &[u8], metadata: usize, labels: &[(&str, String)], edits: &mu
     Some(())
 }
 
-/// The condition `PodScheduled`, which is not there yet. `None` if the pod was nominated for a node.
+/// Sets the condition `PodScheduled`. `None` if it exists beside other conditions.
 fn scheduled(pod: &[u8], status: usize, now: &str) -> Option<Edit> {
-    if json_scan::member(pod, status, "nominatedNodeName").is_some() {
-        return None;
-    }
     let condition = format!(r#"{{"lastTransitionTime":"{now}","status":"True","type":"PodScheduled"}}"#);
     let Some(conditions) = json_scan::member(pod, status, "conditions") else {
         return insert(pod, status, "conditions", &format!("[{condition}]"), |_, _| true);
@@ -169,7 +173,9 @@ fn scheduled(pod: &[u8], status: usize, now: &str) -> Option<Edit> {
     let list = &pod[conditions.clone()];
     let (b'[', b']') = (list.first()?, list.last()?) else { return None };
     if memchr::memmem::find(list, b"PodScheduled").is_some() {
-        return None;
+        let is_alone = json_scan::members(list, 1).last()?.1.end + "}]".len() == list.len();
+        let kind = json_scan::scalar(&list[json_scan::member(list, 1, "type")?])?;
+        return (is_alone && kind == "PodScheduled").then(|| Edit { at: conditions, text: format!("[{condition}]") });
     }
     let comma = if list.len() == 2 { "" } else { "," };
     let at = conditions.end - 1;
@@ -188,7 +194,12 @@ mod tests {
     }
 
     fn bind_with(pod: &Value, uid: &str, labels: &[(&'static str, String)]) -> Option<Value> {
-        let text = bound(&serde_json::to_vec(pod).unwrap(), uid, &Placement { node: "n-1.a", labels }, NOW)?;
+        let text = bound(
+            &serde_json::to_vec(pod).unwrap(),
+            uid,
+            &Placement { node: "n-1.a", labels, ends_nomination: true },
+            NOW,
+        )?;
         let value: Value = serde_json::from_slice(&text).unwrap();
         assert_eq!(serde_json::to_vec(&value).unwrap(), text, "in the order in which the store has members");
         Some(value)
@@ -206,10 +217,18 @@ mod tests {
             json!({"labels": {"uid": "x", "resourceVersion": "7"}, "resourceVersion": "1", "uid": "u"}),
         ] {
             for spec in [json!({}), json!({"containers": [{"name": "nodeName"}], "volumes": []}), json!({"a": 1})] {
-                for status in [json!({}), json!({"phase": "Pending"}), json!({"conditions": [], "a": 1})] {
+                for status in [
+                    json!({}),
+                    json!({"phase": "Pending"}),
+                    json!({"conditions": [], "a": 1}),
+                    json!({"nominatedNodeName": "m", "phase": "Pending"}),
+                    json!({"a": 1, "nominatedNodeName": "m", "phase": "Pending"}),
+                    json!({"conditions": [{"type": "PodScheduled", "message": "}]"}], "nominatedNodeName": "m", "z": 1}),
+                ] {
                     let mut want = pod(metadata.clone(), spec.clone(), status.clone());
                     let found = bind(&want, "u").unwrap();
                     want["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+                    want["status"].as_object_mut().unwrap().remove("nominatedNodeName");
                     want["spec"]["nodeName"] = json!("n-1.a");
                     want["status"]["conditions"] = json!([condition]);
                     assert_eq!(found, want);
@@ -244,7 +263,7 @@ mod tests {
     fn whatever_is_not_as_usual_goes_the_general_way() {
         let metadata = json!({"resourceVersion": "1", "uid": "u"});
         let leaving = json!({"resourceVersion": "1", "uid": "u", "deletionTimestamp": NOW});
-        let told = json!({"conditions": [{"type": "PodScheduled", "status": "False"}]});
+        let told = json!({"conditions": [{"type": "PodScheduled", "status": "False"}, {"type": "Ready"}]});
         let gated = json!({"schedulingGates": [{"name": "g"}]});
         for (pod, uid) in [
             (pod(metadata.clone(), json!({"nodeName": "m"}), json!({})), "u"),

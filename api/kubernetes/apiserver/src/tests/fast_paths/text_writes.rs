@@ -65,6 +65,14 @@ impl Script<'_> {
         for _ in 0..2 {
             self.write(Method::POST, "pods", body.clone()).await;
         }
+        let rejected = json!([{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]);
+        for (name, conditions) in [("announced", Value::Null), ("preemptor", rejected)] {
+            self.write(Method::POST, "pods", pod(name)).await;
+            let status = json!({"status": {"nominatedNodeName": "n1", "conditions": conditions}});
+            self.patch(&format!("pods/{name}/status"), MERGE, status).await;
+            let binding = json!({"metadata": {"name": name}, "target": {"name": "n1"}});
+            self.write(Method::POST, &format!("pods/{name}/binding"), binding).await;
+        }
         let mut body = pod("p");
         body["spec"]["nodeName"] = json!("n1");
         body["spec"]["restartPolicy"] = json!("Never");

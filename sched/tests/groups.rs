@@ -2,8 +2,7 @@
 //! about one pod at a time.
 #![cfg(not(loom))]
 
-#[allow(dead_code)]
-mod random;
+pub mod random;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 //! - An attempt places at least the needed number of pods, or leaves the cluster as it was.
 //! - The members of a confined group are in one topology domain.
 //! - Victims are named only with a placement of the group that passes all filters once they are gone.
-//! - A group that is evicted whole is among the victims with all of its placed members, or with none.
+//! - A group that is evicted whole is among the victims with all of its members of lower priority, or with none.
 
 mod domain_choice;
 mod domain_index;

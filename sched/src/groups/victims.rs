@@ -87,12 +87,12 @@ impl Cluster {
             if group.is_some_and(|(id, group)| group.is_evicted_whole && !seen.insert(id)) {
                 continue;
             }
-            let unit = self.eviction_unit(pod);
+            // A member of high priority does not shield the others.
+            let mut unit = self.eviction_unit(pod);
+            unit.retain(|id| self.victim_priority(*id) < priority);
             let highest = unit.iter().map(|id| self.victim_priority(*id)).max();
             let started = unit.iter().map(|id| self.start_time(*id)).min();
-            if highest < Some(priority) {
-                units.push((Reverse((highest, group.is_some(), unit.len())), started, unit));
-            }
+            units.push((Reverse((highest, group.is_some(), unit.len())), started, unit));
         }
         units.sort_unstable();
         units.into_iter().map(|(.., unit)| unit).collect()

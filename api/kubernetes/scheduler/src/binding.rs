@@ -128,7 +128,7 @@ pub struct Eviction {
     pub id: PodId,
     pub victim: Arc<PodView>,
     pub cause: EvictionCause,
-    /// The uid of the pod or PodGroup that preempts, or the name of a group without an object.
+    /// The uid of the pod or PodGroup that preempts, or the name of a partial gang or of a group without an object.
     pub preemptor: Arc<str>,
     /// Scheduler name of the pod that preempts.
     pub scheduler: Arc<str>,
@@ -159,7 +159,9 @@ impl Eviction {
             EvictionCause::Reclaim => format!("Reclaimed by pod {preemptor} of another queue"),
             EvictionCause::Backfill => format!("Evicted from the reservation of pod {preemptor}"),
             EvictionCause::QueuePriority => format!("Preempted by pod {preemptor} of the same queue"),
-            EvictionCause::PartialGang => format!("Evicted because the rest of podgroup {preemptor} was not scheduled"),
+            EvictionCause::PartialGang => {
+                format!("Evicted: podgroup {preemptor} was below its minimum for partialGangTimeoutSeconds")
+            }
         }
     }
 }

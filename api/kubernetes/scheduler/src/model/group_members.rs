@@ -9,6 +9,9 @@ use crate::pod_groups::status::SCHEDULED;
 use crate::pod_groups::view::{GroupApi, PodGroupView, TopologyView};
 use crate::view::PodView;
 
+/// Queue priority of the rest of a partial gang: above the classes of users, and below those of the system.
+const REPAIR_PRIORITY: i32 = 1_000_000_001;
+
 impl Model {
     /// Applies an update of a PodGroup.
     pub fn group_changed(&mut self, delta: &Delta<PodGroupView>, now: u64) {
@@ -45,11 +48,11 @@ impl Model {
     }
 
     /// Activates a group that has waiting pods, without a backoff. The rest of a gang that runs in part comes before
-    /// all other pods: they could take the room that an interrupted binding has left for it.
+    /// other pods: they could take the room that an interrupted binding has left for it.
     pub(super) fn queue_group(&mut self, entry: PodId, now: u64) {
         let Some(group) = self.pod_groups.get(entry) else { return };
         let Some(first) = group.waiting.first().and_then(|pod| self.pods.get(pod)) else { return };
-        let priority = if group.is_partial() { i32::MAX } else { group.priority.unwrap_or(0) };
+        let priority = group.priority.max(group.is_partial().then_some(REPAIR_PRIORITY)).unwrap_or(0);
         let class = self.cluster.class(&first.view.template);
         self.queue.remove(entry);
         self.queue.add(entry, class, priority, first.view.created(), now);
@@ -69,16 +72,19 @@ impl Model {
         let unused = self.pod_groups.entry_of(id).unwrap_or_else(|| self.new_id());
         let (entry, group) = self.pod_groups.join(&reference.key, id, unused);
         group.label_minimum = group.label_minimum.max(reference.minimum);
+        group.priority = group.priority.max(Some(pod.priority));
         Some((entry, group))
     }
 
     /// Adds a waiting pod to its group. Returns false if it has none.
     pub(super) fn join_group(&mut self, pod: &PodView, id: PodId, now: u64) -> bool {
         let Some((entry, group)) = self.membership(pod, id) else { return false };
-        group.priority = group.priority.max(Some(pod.priority));
         group.gated.remove(&id);
         let is_new = group.waiting.insert(id);
         let is_refused_again = group.placed.remove(&id) && !group.refused.insert(id);
+        let stays_incomplete = group.key.api != GroupApi::Kubernetes
+            && group.placed.is_empty()
+            && (2..group.minimum()).contains(&group.waiting.len());
         self.pods.entry(id).and_modify(|tracked| tracked.stage = PodStage::Pending);
         // The pod may have waited alone before it got its label.
         self.queue.remove(id);
@@ -87,6 +93,9 @@ impl Model {
         if is_refused_again {
             self.release_overdue_gang(entry, now);
             self.queue.retry(entry, now);
+            self.queue.wake_pod(entry, now);
+        } else if is_new && stays_incomplete {
+            // Each attempt writes the new number to all members, so the backoff applies.
             self.queue.wake_pod(entry, now);
         } else if is_new {
             self.queue_group(entry, now);
@@ -113,21 +122,37 @@ impl Model {
         }
     }
 
-    /// Counts the members that have succeeded, which the model does not track as pods.
-    pub(super) fn count_succeeded(&mut self, delta: &Delta<PodView>) {
-        for (side, exists) in [(&delta.old, false), (&delta.new, true)] {
-            if let Some(pod) = side.as_ref().filter(|pod| pod.has_succeeded)
-                && let Some(reference) = &pod.group
-            {
-                self.pod_groups.set_succeeded(&reference.key, &pod.meta().uid, exists);
+    /// Handles a pod that has ended, before it leaves its group. A gang runs on without a member that has succeeded.
+    pub(super) fn member_ended(&mut self, pod: &PodView) {
+        let entry = self.by_uid.get(&pod.meta().uid).and_then(|id| self.pod_groups.entry_of(*id));
+        if let Some(group) = entry.filter(|_| pod.has_succeeded).and_then(|entry| self.pod_groups.get_mut(entry)) {
+            group.reached_minimum = Some(group.running_minimum().saturating_sub(1));
+        }
+    }
+
+    /// Takes the label's minimum and the priority of a group from the members that it has left.
+    fn recount_group(&mut self, entry: PodId) {
+        let Some(group) = self.pod_groups.get_mut(entry) else { return };
+        let mut minimum = 0;
+        let mut priority = None;
+        for pod in group.waiting.iter().chain(&group.placed).chain(&group.gated).filter_map(|id| self.pods.get(id)) {
+            minimum = minimum.max(pod.view.group.as_ref().map_or(0, |reference| reference.minimum));
+            priority = priority.max(Some(pod.view.priority));
+            // Mostly all members are equal.
+            if minimum == group.label_minimum && priority == group.priority {
+                return;
             }
         }
+        group.label_minimum = minimum;
+        group.priority = priority;
+        self.update_group_rules(entry);
     }
 
     /// Removes a pod from its group.
     pub(super) fn leave_group(&mut self, id: PodId, now: u64) {
         let Some(entry) = self.pod_groups.leave(id) else { return };
         self.cluster.set_group(id, None);
+        self.recount_group(entry);
         match self.pod_groups.get(entry) {
             None => self.queue.remove(entry),
             // The pod may have kept the others waiting.

@@ -99,7 +99,7 @@ impl Model {
     fn hierarchy(&self, group: &Group, constraint: &TopologyConstraint) -> Result<Option<&[Arc<str>]>, GroupObstacle> {
         let name = constraint.topology.as_str();
         match self.group_plugins(group).and_then(|plugins| plugins.topology_levels.as_deref()) {
-            None if group.key.api == GroupApi::Kai && !constraint.required.is_empty() => Err(GroupObstacle::Invalid(
+            None if !constraint.required.is_empty() => Err(GroupObstacle::Invalid(
                 "the pod group requires a topology level: enable the plugin SmallestTopologyDomain".into(),
             )),
             Some(_) if !name.is_empty() => match self.pod_groups.topologies.get(name) {

@@ -1,10 +1,10 @@
 //! Pod groups in the model, against an API whose state outlives the scheduler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use kelson_wire::kube::{Delta, Keyed};
+use kelson_wire::kube::{Delta, Keyed, timestamp};
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
 use rand::{Rng, SeedableRng};
@@ -32,6 +32,11 @@ struct World {
     groups: BTreeMap<String, Value>,
     pods: BTreeMap<String, Value>,
     evicted: Vec<EvictionCause>,
+    /// Gangs that have lost a member since they last were whole.
+    replaced: BTreeSet<String>,
+    /// Gangs that were below their minimum at a restart, and have not been whole since. With a replaced member they
+    /// look like gangs that have grown.
+    unknown: BTreeSet<String>,
     created: usize,
     now: u64,
 }
@@ -52,6 +57,8 @@ impl World {
             groups: BTreeMap::new(),
             pods: BTreeMap::new(),
             evicted: Vec::new(),
+            replaced: BTreeSet::new(),
+            unknown: BTreeSet::new(),
             created: 0,
             now: 0,
         };
@@ -60,6 +67,7 @@ impl World {
     }
 
     fn restart(&mut self) {
+        self.unknown = self.partial_gangs();
         self.model = Model::configured(&self.settings, self.settings.new_metrics());
         self.model.cluster = std::mem::take(&mut self.model.cluster).with_work_per_worker(0);
         self.groups.values().for_each(|group| self.model.group_changed(&delta(None, Some(group)), self.now));
@@ -86,16 +94,18 @@ impl World {
         let old = self.groups.get(name).cloned();
         let group = self.groups.entry(name.into()).or_insert(json!({"metadata": {"name": name, "uid": name}}));
         edit(group);
-        let generation = group["metadata"]["generation"].as_u64().unwrap_or(0);
-        let is_changed = old.as_ref().is_none_or(|old| old["spec"] != group["spec"]);
-        group["metadata"]["generation"] = json!(generation + u64::from(is_changed));
         self.model.group_changed(&delta(old.as_ref(), Some(group)), self.now);
     }
 
     fn edit_pod(&mut self, name: &str, edit: impl FnOnce(&mut Value)) {
         let old = self.pods.get(name).cloned();
-        let pod = self.pods.entry(name.into()).or_insert(json!({"metadata": {"name": name, "uid": name}}));
+        let time = timestamp::format(UNIX_EPOCH + Duration::from_millis(STEP + self.now));
+        let metadata = json!({"name": name, "uid": name, "creationTimestamp": time});
+        let pod = self.pods.entry(name.into()).or_insert(json!({"metadata": metadata}));
         edit(pod);
+        if pod["spec"]["nodeName"].is_string() && pod["status"]["startTime"].is_null() {
+            pod["status"]["startTime"] = json!(time);
+        }
         self.model.pod_changed(&delta(old.as_ref(), Some(pod)), self.now);
     }
 
@@ -122,6 +132,7 @@ impl World {
     fn replace(&mut self, name: &str) {
         let Some(pod) = self.pods.remove(name) else { return };
         self.model.pod_changed(&delta(Some(&pod), None), self.now);
+        self.replaced.extend(name.split('.').next().map(String::from));
         self.add_pod(name.split('.').next().unwrap(), pod["spec"]["priority"].as_i64().unwrap());
     }
 
@@ -161,6 +172,9 @@ impl World {
             self.evicted.push(eviction.cause);
             self.replace(&eviction.victim.meta().name);
         }
+        let partial = self.partial_gangs();
+        self.replaced.retain(|name| partial.contains(name));
+        self.unknown.retain(|name| partial.contains(name));
         self.now += STEP;
     }
 
@@ -188,6 +202,14 @@ impl World {
             let taken = bound.filter(|spec| spec["priority"].as_i64() >= priority).count();
             self.nodes_of(name).is_empty() && taken + self.minimum(name) <= self.nodes.len()
         })
+    }
+
+    fn partial_gangs(&self) -> BTreeSet<String> {
+        self.groups
+            .keys()
+            .filter(|name| (1..self.minimum(name)).contains(&self.nodes_of(name).len()))
+            .cloned()
+            .collect()
     }
 
     fn message(&self, group: &str) -> &str {
@@ -242,9 +264,11 @@ fn after_refusals_kills_and_lost_nodes_no_gang_runs_in_part_and_each_that_fits_r
         // The release of one gang can start another, which can preempt a part of a third.
         world.run(4 * TIMEOUT_STEPS);
         assert_eq!(world.idle_gang_that_fits(), None, "seed {seed}");
-        for name in world.groups.keys() {
-            let bound = world.nodes_of(name).len();
-            assert!(bound == 0 || bound == world.minimum(name), "seed {seed}: {name} runs in part");
+        for name in world.partial_gangs() {
+            assert!(
+                world.unknown.contains(&name) && world.replaced.contains(&name),
+                "seed {seed}: {name} runs in part"
+            );
         }
         world.pods.values().for_each(|pod| world.model.pod_changed(&delta(Some(pod), None), world.now));
         assert_eq!((world.model.pod_groups.iter().count(), world.model.queue.depths()), (0, [0; 3]), "seed {seed}");
@@ -285,7 +309,7 @@ fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end
 
 #[test]
 fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_it_is_protected() {
-    for case in ["succeeded", "grown", "grown before a restart", "no timeout", "budget"] {
+    for case in ["succeeded", "grown", "grown before a restart", "no timeout", "budget", "gated", "incomplete"] {
         let arguments = json!({"partialGangTimeoutSeconds": if case == "no timeout" { 0 } else { 20 }});
         let mut world = World::new(2, json!({"pluginConfig": [{"name": "GangScheduling", "args": arguments}]}));
         let pods = world.add_gang("g", 2, 0, "all");
@@ -295,14 +319,23 @@ fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_it_is_protected
         world.edit_pod(&pods[1], |pod| pod["metadata"]["labels"] = json!({"case": case}));
         match case {
             "succeeded" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Succeeded")),
-            "no timeout" | "budget" => world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Failed")),
+            "no timeout" | "budget" | "gated" | "incomplete" => {
+                world.edit_pod(&pods[0], |pod| pod["status"]["phase"] = json!("Failed"))
+            }
             _ => world.edit_group("g", |group| group["spec"]["schedulingPolicy"]["gang"]["minCount"] = json!(3)),
         }
         world.add_pod("alone", 0);
         world.run(1);
         world.add_pod("g", 0);
-        if case == "grown before a restart" {
-            world.restart();
+        let gated = json!({"schedulingGroup": {"podGroupName": "g"}, "schedulingGates": [{}]});
+        match case {
+            "grown before a restart" => world.restart(),
+            "succeeded" => world.replace(&pods[0]),
+            "gated" => world.edit_pod("g.gated", |pod| pod["spec"] = gated),
+            "incomplete" => {
+                world.edit_group("g", |group| group["spec"]["schedulingPolicy"]["gang"]["minCount"] = json!(3))
+            }
+            _ => {}
         }
         world.run(TIMEOUT_STEPS);
         assert_eq!((world.evicted.len(), world.message("g")), (0, ""), "{case}");
@@ -379,21 +412,37 @@ fn a_profile_gives_groups_the_smallest_domain_within_their_constraints() {
     assert_eq!(world.nodes_of("five"), [1, 8, 9, 10, 11]);
 }
 
+fn add_labelled(world: &mut World, name: &str, minimum: usize, priority: i64) {
+    world.edit_pod(name, |pod| {
+        pod["spec"]["priority"] = json!(priority);
+        pod["metadata"]["labels"] = json!({
+            "scheduling.x-k8s.io/pod-group": name.split('.').next(),
+            "pod-group.scheduling.sigs.k8s.io/min-available": minimum.to_string(),
+        });
+    });
+}
+
 #[test]
-fn gangs_of_the_coscheduling_plugin_preempt_each_other_whole() {
-    let mut world = World::new(3, json!({}));
-    for (group, size, priority) in [("low", 3, 0), ("high", 2, 5)] {
-        for at in 0..size {
-            world.edit_pod(&format!("{group}.m{at}"), |pod| {
-                pod["spec"]["priority"] = json!(priority);
-                pod["metadata"]["labels"] = json!({
-                    "scheduling.x-k8s.io/pod-group": group,
-                    "pod-group.scheduling.sigs.k8s.io/min-available": size.to_string(),
-                });
-            });
+fn a_gang_of_the_coscheduling_plugin_loses_all_members_of_lower_priority() {
+    let mut world = World::new(4, json!({}));
+    for (group, priorities) in [("low", &[0, 0, 0, 9][..]), ("high", &[5, 5])] {
+        for (at, priority) in priorities.iter().enumerate() {
+            add_labelled(&mut world, &format!("{group}.m{at}"), priorities.len(), *priority);
         }
         world.run(2);
-        assert_eq!(world.nodes_of(group).len(), size);
+        assert_eq!(world.nodes_of(group).len(), priorities.len());
     }
     assert_eq!(world.evicted, [EvictionCause::Group; 3]);
+}
+
+#[test]
+fn the_minimum_in_labels_is_that_of_the_present_members() {
+    let mut world = World::new(2, json!({}));
+    add_labelled(&mut world, "g.a", 4, 0);
+    assert!(world.schedule().is_empty());
+    add_labelled(&mut world, "g.b", 2, 0);
+    add_labelled(&mut world, "g.c", 2, 0);
+    assert_eq!(world.model.ready(), 0, "an incomplete group keeps its backoff");
+    world.edit_pod("g.a", |pod| pod["status"]["phase"] = json!("Failed"));
+    assert_eq!(world.schedule().len(), 2);
 }

@@ -218,7 +218,6 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
-        self.count_succeeded(delta);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
             // The pod was deleted, or replaced by another one of the same name.
@@ -241,6 +240,7 @@ impl Model {
         crate::quarantine::plant_panic(view.meta(), "panics-in-update");
         let uid = &view.meta().uid;
         if view.ended {
+            self.member_ended(view);
             self.delete_pod(uid, now);
             return;
         }

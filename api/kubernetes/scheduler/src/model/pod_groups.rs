@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
 use crate::model::group_requests::GroupObstacle;
 use crate::model::{Model, SCHEDULER_ERROR};
+use crate::pod_groups::Group;
 use crate::pod_groups::messages::{GROUP_UNSCHEDULABLE, shortfall};
 use crate::pod_groups::status::SCHEDULED;
 use crate::pod_groups::view::GroupApi;
@@ -36,8 +37,9 @@ impl Model {
             Err(GroupObstacle::Incomplete(why)) => self.report_group(entry, UNSCHEDULABLE, &why, batch),
             Err(GroupObstacle::Invalid(why)) => self.report_group(entry, SCHEDULER_ERROR, &why, batch),
         }
-        // Only a change of the group can help, which queues it again.
-        self.requeue_group(entry, FilterSet::default(), now);
+        // Only a change of the group can help, which queues it again. Evicting its bound members would not.
+        self.queue.reject(entry, FilterSet::default(), now);
+        self.pod_groups.get_mut(entry).filter(|group| group.victims == 0)?.partial_since = None;
         None
     }
 
@@ -83,7 +85,7 @@ impl Model {
     ) {
         if self.cluster.group_awaits_victims(request) {
             self.count_group_attempt(entry, "waiting_on_preemption");
-            return self.requeue_group(entry, FilterSet::ALL, now);
+            return self.requeue_group(entry, now);
         }
         let preemption = self.preempt_for_group(entry, request, now);
         self.count_group_attempt(entry, if preemption.is_ok() { "waiting_on_preemption" } else { "unschedulable" });
@@ -115,8 +117,7 @@ impl Model {
         if preemption.is_ok_and(|found| found.victims.is_empty()) {
             self.queue.retry(entry, now);
         }
-        // The pods of a group can be rejected for different reasons, so each event may help.
-        self.requeue_group(entry, FilterSet::ALL, now);
+        self.requeue_group(entry, now);
     }
 
     /// Nominates the pods of a group, and queues the evictions that make room for them.
@@ -172,27 +173,32 @@ impl Model {
     }
 
     /// Lets a group wait for an event. A gang that runs in part only waits for its backoff, since its time is limited.
-    fn requeue_group(&mut self, entry: PodId, filters: FilterSet, now: u64) {
+    fn requeue_group(&mut self, entry: PodId, now: u64) {
         if self.release_overdue_gang(entry, now) {
             self.queue.retry(entry, now);
         } else {
-            self.queue.reject(entry, filters, now);
+            // The pods of a group can be rejected for different reasons, so each event may help.
+            self.queue.reject(entry, FilterSet::ALL, now);
         }
     }
 
-    /// Evicts the bound members of a gang whose other members have waited too long. Call it after each failure of the
-    /// group. Returns whether the gang runs in part.
+    /// Whether a gang had its minimum of pods when its last member started. Otherwise it may have run whole under an
+    /// earlier scheduler process, and have grown or finished in part since.
+    fn was_interrupted(&self, group: &Group, members: &[PodId]) -> bool {
+        let starts = members.iter().filter_map(|id| self.pods.get(id)).map(|pod| pod.view.state().started);
+        let last_start = starts.max().filter(|started| *started != 0).unwrap_or(u64::MAX);
+        let waiting = group.waiting.iter().filter_map(|id| self.pods.get(id));
+        members.len() + waiting.filter(|pod| pod.view.created() <= last_start).count() >= group.minimum()
+    }
+
+    /// Evicts the bound members of a gang whose other members have waited too long. Call it after each failed
+    /// placement or binding. Returns whether the gang runs in part.
     pub(super) fn release_overdue_gang(&mut self, entry: PodId, now: u64) -> bool {
         let Some(group) = self.pod_groups.get(entry) else { return false };
         let Some(timeout) = self.group_settings(group).partial_timeout else { return false };
         let members = self.live_members(group);
-        // A gang that has started does not lose its pods because its minimum is raised, or because some have finished.
-        let is_resized = group.object.as_ref().is_some_and(|object| {
-            object.condition.as_ref().is_some_and(|one| one.is_true() && one.observed_generation < object.generation)
-        });
-        let reached = group.reached_minimum.unwrap_or(if is_resized { 0 } else { usize::MAX });
-        let is_partial = !members.is_empty()
-            && members.len() + self.pod_groups.succeeded(&group.key) < self.gang_minimum(group).min(reached);
+        let is_partial = (1..self.gang_minimum(group).min(group.running_minimum())).contains(&members.len())
+            && (group.reached_minimum.is_some() || self.was_interrupted(group, &members));
         let is_making_room = group.waiting.iter().any(|id| self.cluster.nominated(*id).is_some());
         let bound: Vec<PodId> = members.into_iter().filter(|id| group.bound.contains(id)).collect();
 

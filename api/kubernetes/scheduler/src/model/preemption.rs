@@ -65,6 +65,7 @@ impl Model {
         let own = self.pods.get(&preemptor).map(|tracked| &tracked.view);
         let Some(pod) = own.or_else(|| self.first_member(group?)) else { return };
         let uid = match group {
+            Some(group) if cause == EvictionCause::PartialGang => group.key.name.clone(),
             Some(group) => group.object.as_ref().map_or(&group.key.name, |object| &object.meta().uid).clone(),
             None => pod.meta().uid.clone(),
         };

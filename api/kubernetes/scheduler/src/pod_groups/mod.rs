@@ -34,9 +34,9 @@ pub struct Group {
     pub refused: BTreeSet<PodId>,
     /// Largest minimum in the labels of the members.
     pub label_minimum: usize,
-    /// Highest priority of the members that have waited.
+    /// Highest priority of the members.
     pub priority: Option<i32>,
-    /// The latest minimum that the bound members have reached.
+    /// The latest minimum that the bound members have reached, less the members that have succeeded since.
     pub reached_minimum: Option<usize>,
     /// Time of the first attempt since the gang has run in part.
     pub partial_since: Option<u64>,
@@ -50,9 +50,14 @@ impl Group {
         self.object.as_ref().map_or(0, |object| object.minimum).max(self.label_minimum).max(1)
     }
 
-    /// Whether some members hold nodes, but fewer than the minimum.
+    /// Returns the number of members that a running gang needs. Raising its minimum does not change it.
+    pub fn running_minimum(&self) -> usize {
+        self.minimum().min(self.reached_minimum.unwrap_or(usize::MAX))
+    }
+
+    /// Whether some members hold nodes, but too few to run.
     pub fn is_partial(&self) -> bool {
-        (1..self.minimum()).contains(&self.placed.len())
+        (1..self.running_minimum()).contains(&self.placed.len())
     }
 
     /// Whether a preemption takes all members or none. Only Kubernetes' API has a field for this.
@@ -72,8 +77,6 @@ pub struct PodGroups {
     by_key: FxHashMap<GroupKey, PodId>,
     by_pod: FxHashMap<PodId, PodId>,
     objects: FxHashMap<GroupKey, Arc<PodGroupView>>,
-    /// The uids of the members in the phase `Succeeded`.
-    succeeded: FxHashMap<GroupKey, BTreeSet<Arc<str>>>,
     pub topologies: FxHashMap<Arc<str>, Arc<TopologyView>>,
     pub conditions: ConditionQueue,
 }
@@ -139,23 +142,5 @@ impl PodGroups {
             self.groups.remove(&entry);
         }
         Some(entry)
-    }
-
-    /// Records whether a pod of a group exists in the phase `Succeeded`.
-    pub fn set_succeeded(&mut self, key: &GroupKey, uid: &Arc<str>, has_succeeded: bool) {
-        let uids = self.succeeded.entry(key.clone()).or_default();
-        if has_succeeded {
-            uids.insert(uid.clone());
-        } else {
-            uids.remove(uid);
-        }
-        if uids.is_empty() {
-            self.succeeded.remove(key);
-        }
-    }
-
-    /// Returns the number of members in the phase `Succeeded`.
-    pub fn succeeded(&self, key: &GroupKey) -> usize {
-        self.succeeded.get(key).map_or(0, BTreeSet::len)
     }
 }

@@ -59,7 +59,7 @@ pub(crate) struct ProfileExtensions {
 impl ProfileExtensions {
     /// The switches in `groups` do not count: a profile that only disables or weights default plugins changes them.
     fn is_empty(&self) -> bool {
-        let groups = GroupSettings { partial_timeout: GroupSettings::default().partial_timeout, ..self.groups };
+        let groups = GroupSettings { partial_timeout: None, coscheduling_preemption: false, ..self.groups };
         *self == ProfileExtensions { groups, ..ProfileExtensions::default() }
     }
 }

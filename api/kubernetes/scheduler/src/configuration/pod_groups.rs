@@ -8,6 +8,7 @@ pub const GANGS: OptionalPlugin = OptionalPlugin {
     points: &["preEnqueue", "permit"],
     read: |mut arguments, state, into| {
         into.groups.has_gangs = state.is_enabled != Some(false);
+        into.groups.coscheduling_preemption = arguments.flag("coschedulingPreemption").unwrap_or(false);
         if let Some(seconds) = arguments.number_in("partialGangTimeoutSeconds", 0, i32::MAX.into()) {
             into.groups.partial_timeout = (seconds > 0).then(|| seconds.unsigned_abs().saturating_mul(1000));
         }

@@ -201,7 +201,7 @@ impl Model {
     fn update_group_rules(&mut self, entry: PodId) {
         let Some(group) = self.pod_groups.get(entry) else { return };
         let priority = group.object.as_ref().and_then(|object| object.priority);
-        self.cluster.set_group_rules(GroupId(entry.0), priority, group.is_evicted_whole());
+        self.cluster.set_group_rules(GroupId(entry.0), priority, group.is_evicted_whole(self.group_settings(group)));
     }
 
     pub(super) fn set_group_condition(&mut self, entry: PodId, reason: &str, message: &str) {

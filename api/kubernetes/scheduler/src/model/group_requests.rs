@@ -30,7 +30,7 @@ impl Model {
     }
 
     pub(super) fn group_profile(&self, group: &Group) -> Option<usize> {
-        self.profile(self.first_member(group)?)
+        self.profile(&self.pods.get(group.waiting.first().or(group.placed.first())?)?.view)
     }
 
     fn group_plugins(&self, group: &Group) -> Option<&ProfileExtensions> {

@@ -16,8 +16,13 @@ use crate::{Features, Settings, configuration};
 
 /// Milliseconds of a step, which outlasts each backoff.
 const STEP: u64 = 10_000;
-/// Steps that outlast the default timeout of a partial gang.
+/// Steps that outlast the timeout of [`evicting_profile`].
 const TIMEOUT_STEPS: usize = 33;
+
+fn evicting_profile() -> Value {
+    let arguments = json!({"partialGangTimeoutSeconds": 300, "coschedulingPreemption": true});
+    json!({"pluginConfig": [{"name": "GangScheduling", "args": arguments}]})
+}
 
 fn delta<T: Keyed>(old: Option<&Value>, new: Option<&Value>) -> Delta<T> {
     let view = |object: &Value| Arc::new(T::decode(&object.to_string()).unwrap());
@@ -226,7 +231,7 @@ fn after_refusals_kills_and_lost_nodes_no_gang_runs_in_part_and_each_that_fits_r
     let mut causes = Vec::new();
     for seed in 0..std::env::var("KELSON_TEST_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(60) {
         let rng = &mut StdRng::seed_from_u64(seed);
-        let mut world = World::new(10, json!({}));
+        let mut world = World::new(10, evicting_profile());
         world.settings.config.workers = 1 + seed as usize % 3;
         world.restart();
         for step in 0..14 {
@@ -293,7 +298,7 @@ fn after_a_kill_the_rest_of_a_gang_comes_before_older_pods() {
 
 #[test]
 fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end() {
-    let mut world = World::new(2, json!({}));
+    let mut world = World::new(2, evicting_profile());
     world.add_gang("g", 2, 0, "single");
     let bindings = world.schedule();
     world.bind(&bindings[0]);
@@ -310,8 +315,7 @@ fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end
 #[test]
 fn a_gang_keeps_its_pods_if_others_have_succeeded_or_it_grows_or_it_is_protected() {
     for case in ["succeeded", "grown", "grown before a restart", "no timeout", "budget", "gated", "incomplete"] {
-        let arguments = json!({"partialGangTimeoutSeconds": if case == "no timeout" { 0 } else { 20 }});
-        let mut world = World::new(2, json!({"pluginConfig": [{"name": "GangScheduling", "args": arguments}]}));
+        let mut world = World::new(2, if case == "no timeout" { json!({}) } else { evicting_profile() });
         let pods = world.add_gang("g", 2, 0, "all");
         world.run(1);
         let budget = json!({"spec": {"selector": {"matchLabels": {"case": "budget"}}}});
@@ -424,7 +428,7 @@ fn add_labelled(world: &mut World, name: &str, minimum: usize, priority: i64) {
 
 #[test]
 fn a_gang_of_the_coscheduling_plugin_loses_all_members_of_lower_priority() {
-    let mut world = World::new(4, json!({}));
+    let mut world = World::new(4, evicting_profile());
     for (group, priorities) in [("low", &[0, 0, 0, 9][..]), ("high", &[5, 5])] {
         for (at, priority) in priorities.iter().enumerate() {
             add_labelled(&mut world, &format!("{group}.m{at}"), priorities.len(), *priority);
@@ -433,6 +437,18 @@ fn a_gang_of_the_coscheduling_plugin_loses_all_members_of_lower_priority() {
         assert_eq!(world.nodes_of(group).len(), priorities.len());
     }
     assert_eq!(world.evicted, [EvictionCause::Group; 3]);
+}
+
+#[test]
+fn by_default_groups_of_the_coscheduling_plugin_do_not_preempt_and_lose_single_members() {
+    let mut world = World::new(2, json!({}));
+    for (name, priority) in [("low.a", 0), ("low.b", 0), ("high.a", 5), ("high.b", 5)] {
+        add_labelled(&mut world, name, 2, priority);
+        world.run(1);
+    }
+    world.add_pod("alone", 9);
+    world.run(TIMEOUT_STEPS);
+    assert_eq!(world.evicted, [EvictionCause::Pod]);
 }
 
 #[test]

@@ -133,7 +133,13 @@ impl Model {
         let group = self.pod_groups.get(entry).ok_or(None)?;
         // Profiles for the other APIs turn preemption off at `postFilter`.
         let preempts_for_pods = self.group_profile(group).is_some_and(|at| self.profiles[at].preempts);
-        if !self.group_settings(group).preempts || group.key.api != GroupApi::Kubernetes && !preempts_for_pods {
+        let settings = self.group_settings(group);
+        let is_allowed = match group.key.api {
+            GroupApi::Kubernetes => true,
+            GroupApi::Coscheduling => preempts_for_pods && settings.coscheduling_preemption,
+            GroupApi::Kai => preempts_for_pods,
+        };
+        if !settings.preempts || !is_allowed {
             return Err(None);
         }
         if group.waiting.iter().filter_map(|id| self.pods.get(id)).any(|pod| pod.view.never_preempts) {

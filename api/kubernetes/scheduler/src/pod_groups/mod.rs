@@ -15,6 +15,7 @@ use std::sync::Arc;
 use kelson_sched::PodId;
 use rustc_hash::FxHashMap;
 
+use crate::pod_groups::settings::GroupSettings;
 use crate::pod_groups::status::ConditionQueue;
 use crate::pod_groups::view::{GroupApi, GroupKey, PodGroupView, TopologyView};
 
@@ -61,10 +62,11 @@ impl Group {
     }
 
     /// Whether a preemption takes all members or none. Only Kubernetes' API has a field for this.
-    pub fn is_evicted_whole(&self) -> bool {
+    pub fn is_evicted_whole(&self, settings: GroupSettings) -> bool {
         match self.key.api {
             GroupApi::Kubernetes => self.object.as_ref().is_some_and(|object| object.is_evicted_whole),
-            GroupApi::Coscheduling | GroupApi::Kai => self.minimum() > 1,
+            GroupApi::Coscheduling => settings.coscheduling_preemption && self.minimum() > 1,
+            GroupApi::Kai => self.minimum() > 1,
         }
     }
 }

@@ -1,8 +1,5 @@
 //! The settings of a profile for pod groups.
 
-/// Default of `partialGangTimeoutSeconds`, in milliseconds. kube-scheduler lets an unbound part wait as long.
-const PARTIAL_TIMEOUT: u64 = 300_000;
-
 /// Settings of the plugins that kube-scheduler has for groups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
@@ -18,6 +15,8 @@ pub struct GroupSettings {
     pub allocation_weight: i64,
     /// Milliseconds after which a gang that runs in part is evicted. `None` keeps it.
     pub partial_timeout: Option<u64>,
+    /// Groups of the coscheduling plugin preempt, and their gangs are evicted whole.
+    pub coscheduling_preemption: bool,
 }
 
 impl Default for GroupSettings {
@@ -28,7 +27,8 @@ impl Default for GroupSettings {
             preempts: true,
             count_weight: 1,
             allocation_weight: 1,
-            partial_timeout: Some(PARTIAL_TIMEOUT),
+            partial_timeout: None,
+            coscheduling_preemption: false,
         }
     }
 }

@@ -64,7 +64,8 @@ impl Model {
         let is_followed = match reference.key.api {
             GroupApi::Kubernetes => self.features.has_workloads(),
             GroupApi::Coscheduling => true,
-            GroupApi::Kai => self.extensions.queues().is_some(),
+            // Without queues a scheduler does not watch this kind, but a replay supplies it.
+            GroupApi::Kai => self.extensions.queues().is_some() || self.pod_groups.has_object(&reference.key),
         };
         if !is_followed {
             return None;

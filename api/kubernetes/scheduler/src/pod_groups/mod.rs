@@ -107,6 +107,10 @@ impl PodGroups {
         self.by_pod.get(&pod).copied()
     }
 
+    pub fn has_object(&self, key: &GroupKey) -> bool {
+        self.objects.contains_key(key)
+    }
+
     /// Sets or removes a PodGroup. Returns the queue entry of the group if it has pods.
     pub fn set_object(&mut self, key: &GroupKey, object: Option<Arc<PodGroupView>>) -> Option<PodId> {
         match &object {

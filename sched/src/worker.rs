@@ -6,7 +6,7 @@ use crate::packing::plugin::{PackingPlugins, PackingScore};
 use crate::pipeline::FilterPipeline;
 use crate::pods::class::PodClass;
 use crate::scoring::claim_filters::ClaimFilters;
-use crate::scoring::normalizer::{CELLS, Key, ScoreNormalizer};
+use crate::scoring::normalizer::{CELLS, Key, NormalizedScores, ScoreNormalizer};
 use crate::scoring::plugins::{self, NodeScores};
 use crate::scoring::ranking::MAX_BUCKETS;
 use crate::scoring::ranking_cache::RankingCache;
@@ -40,6 +40,14 @@ struct ScannedNode {
     devices: i64,
     /// Score of `VolumeBinding`, plus that of a [`crate::NodeAdvice`]. Neither is normalized or weighted.
     storage: Option<i64>,
+    /// The score of `PodTopologySpread` does not count.
+    ignores_spread: bool,
+}
+
+impl ScannedNode {
+    fn counted(&self, scores: NormalizedScores) -> NormalizedScores {
+        if self.ignores_spread { NormalizedScores { topology_spread: 0, ..scores } } else { scores }
+    }
 }
 
 impl PlacementWorker {
@@ -119,7 +127,10 @@ impl PlacementWorker {
         for (at, (candidate, key)) in scan.nodes.iter().zip(scan.keys().map(|(key, _)| key)).enumerate() {
             let devices = weights.dynamic_resources * plugins::normalized_devices(candidate.devices, max_devices);
             let storage = candidate.storage.unwrap_or(0);
-            let total = candidate.node_local + devices + storage + self.normalizer.normalized(at, key).total(weights);
+            let total = candidate.node_local
+                + devices
+                + storage
+                + candidate.counted(self.normalizer.normalized(at, key)).total(weights);
             if total > best_total {
                 (best_total, best, equals) = (total, Some(candidate.id), 1);
             } else if total == best_total {
@@ -200,6 +211,8 @@ impl NodeScan {
             if score.replaces_resource_scores() {
                 let images = pipeline.node_filter.image_score(class, state.node(node.id));
                 node.node_local = class.profile.weights.image_locality * images;
+                // The pod has not asked for these constraints, and they would undo the packing.
+                node.ignores_spread = class.template.spread_defaulted;
             }
             node.node_local += score.points();
         }
@@ -253,7 +266,7 @@ fn scan_nodes(
             return;
         };
         let node_local = plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
-        into.nodes.push(ScannedNode { id, node_local, devices, storage });
+        into.nodes.push(ScannedNode { id, node_local, devices, storage, ignores_spread: false });
     };
     if let Some(nodes) = nodes {
         return nodes.iter().copied().for_each(look);
@@ -303,7 +316,7 @@ pub(crate) fn score_all(
     let max_devices = scan.max_devices();
     let scored = class.profile.weights.dynamic_resources != 0;
     let scores = |(at, (candidate, (key, _))): (usize, (&ScannedNode, (&Key, usize)))| {
-        let normalized = normalizer.normalized(at, key);
+        let normalized = candidate.counted(normalizer.normalized(at, key));
         let packing = packed.get(at).copied();
         let unless_packed = |score| if packing.is_some_and(PackingScore::replaces_resource_scores) { 0 } else { score };
         let scores = NodeScores {

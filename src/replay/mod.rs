@@ -114,6 +114,7 @@ pub async fn run(options: ReplayOptions) -> Result<()> {
 fn drawing(path: &Path) -> Result<fn(&Report) -> String> {
     let has = |extension: &str| path.extension().is_some_and(|have| have.eq_ignore_ascii_case(extension));
     ensure!(has("svg") || has("html"), "--plot {}: the name must end with .svg or .html", path.display());
+    ensure!(path.with_file_name(".").is_dir(), "--plot {}: the folder does not exist", path.display());
     Ok(if has("svg") { plot::svg } else { page::html })
 }
 

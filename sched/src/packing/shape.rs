@@ -78,7 +78,13 @@ impl PodShape {
             constraints: 0,
         };
         if shape.may_need_gpus() {
-            let constraints = (&template.node_selector, &template.required, &template.tolerations, template.profile);
+            let constraints = (
+                &template.node_name,
+                &template.node_selector,
+                &template.required,
+                &template.tolerations,
+                template.profile,
+            );
             shape.constraints = FxBuildHasher.hash_one(constraints);
         }
         Some(shape)

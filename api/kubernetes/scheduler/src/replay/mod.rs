@@ -91,7 +91,7 @@ fn run_once(
 ) -> Result<RunReport, String> {
     let mut settings = settings.clone();
     settings.config.seed = seed;
-    // The decisions of several workers depend on their timing.
+    // Ties between nodes depend on the number of workers.
     settings.config.workers = 1;
     // Files do not state their gates, but such objects exist only with them.
     if !settings.features.has_workloads() && workload.objects.of(&WORKLOAD_GROUPS).next().is_some() {

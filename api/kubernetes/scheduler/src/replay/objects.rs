@@ -152,6 +152,9 @@ impl Objects {
         if document.kind().is_empty() || document.api_version().is_empty() {
             return Err("an object lacks apiVersion or kind; save it with kubectl get -o yaml".into());
         }
+        if document.kind() == "KubeSchedulerConfiguration" {
+            return Err("give a KubeSchedulerConfiguration to --profile".into());
+        }
         if document.kind().ends_with("List") {
             return document.items().iter().try_for_each(|item| self.add(item.json().clone()));
         }

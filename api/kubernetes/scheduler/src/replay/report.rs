@@ -53,6 +53,8 @@ pub struct RunReport {
     pub seed: u64,
     /// From the first arrival to the last arrival, start or end.
     pub seconds: Option<f64>,
+    /// The percentage of GPUs that the jobs of [`Method::Fill`] have asked for.
+    pub load: Option<f64>,
     pub mean_allocated: Option<Percentages>,
     pub final_allocated: Percentages,
     /// When the jobs so far had asked for all GPUs.
@@ -90,6 +92,8 @@ pub struct JobFigures {
     pub jobs: usize,
     pub started: usize,
     pub preemptions: u64,
+    /// Jobs that were preempted and did not start again.
+    pub displaced: usize,
     pub mean_wait_seconds: Option<f64>,
     pub median_wait_seconds: Option<f64>,
     pub p95_wait_seconds: Option<f64>,
@@ -142,6 +146,7 @@ impl JobFigures {
         JobFigures {
             jobs: records.len(),
             started,
+            displaced: records.iter().filter(|job| job.is_displaced).count(),
             preemptions: records.iter().map(|job| u64::from(job.preemptions)).sum(),
             mean_wait_seconds: has_waits.then(|| total / started as f64),
             median_wait_seconds: rank(50),
@@ -171,6 +176,7 @@ impl RunReport {
 
         RunReport {
             seed,
+            load: (!is_timed).then(|| percent(last.arrived_gpu, capacity.gpu)),
             seconds: is_timed.then_some(last.time as f64 / 1000.0),
             mean_allocated: has_length.then_some(mean_allocated),
             final_allocated: Percentages::of(last.allocated, capacity),

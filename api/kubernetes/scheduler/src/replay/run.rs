@@ -46,7 +46,9 @@ pub(super) struct Sample {
 #[derive(Debug, Default)]
 pub(super) struct JobRecord {
     pub has_started: bool,
-    /// Time from submission to start, summed over all starts.
+    /// It was preempted, and has not started since.
+    pub is_displaced: bool,
+    /// Time from submission to start, summed over all starts. A displaced job waits until the run ends.
     pub waited: u64,
     pub preemptions: u32,
     /// Running time before preemptions.
@@ -127,6 +129,10 @@ impl<'a> Run<'a> {
                 self.samples.push(self.current);
             }
             progress(self.started);
+        }
+
+        for record in self.records.iter_mut().filter(|record| record.is_displaced && !record.pods.is_empty()) {
+            record.waited += self.current.time - record.since;
         }
         Ok(())
     }
@@ -242,6 +248,7 @@ impl<'a> Run<'a> {
             self.current.waiting -= 1;
             self.events.extend(job.duration.map(|duration| (now + duration, Event::End, at)));
             record.has_started = true;
+            record.is_displaced = false;
             record.waited += now - record.since;
             record.since = now;
             record.message = None;
@@ -271,6 +278,7 @@ impl<'a> Run<'a> {
             self.events.remove(&(record.since + job.duration.unwrap_or(0), Event::End, at));
         }
         record.preemptions += 1;
+        record.is_displaced = true;
         record.message = Some("preempted".into());
         if record.preemptions <= MAX_RESTARTS {
             self.events.insert((self.api.now + RESTART_DELAY, Event::Submit, at));

@@ -15,6 +15,7 @@ type Lookup = for<'a> fn(&'a RunReport, &str) -> Option<&'a JobFigures>;
 
 /// A row whose figures are all missing or 0 is left out, unless it counts jobs.
 const LINES: &[Line] = &[
+    ("GPUs asked for", |run| run.load, percent),
     ("GPUs allocated, mean", |run| Some(run.mean_allocated?.gpu), percent),
     ("CPU allocated, mean", |run| Some(run.mean_allocated?.cpu), percent),
     ("memory allocated, mean", |run| Some(run.mean_allocated?.memory), percent),
@@ -26,6 +27,7 @@ const LINES: &[Line] = &[
     ("jobs started", |run| Some(run.all.started as f64), count),
     ("jobs never started", |run| Some((run.all.jobs - run.all.started) as f64), count),
     ("preemptions of jobs", |run| Some(run.all.preemptions as f64), count),
+    ("preempted, not started again", |run| Some(run.all.displaced as f64), count),
     ("GPU hours lost to preemption", |run| run.lost_gpu_hours, count),
     ("node hours in use", |run| run.node_hours, count),
     ("cost of these hours", |run| run.cost, money),
@@ -67,12 +69,14 @@ impl Report {
         let method = match self.method {
             Method::Timeline { speedup: 1.0 } => "arrivals as recorded".into(),
             Method::Timeline { speedup } => format!("arrivals {speedup} times as fast"),
-            Method::Fill { percent, batch } => format!("filled to {percent} % of the GPUs, {batch} at a time"),
+            Method::Fill { percent, batch } => format!("filled up to {percent} % of the GPUs, {batch} at a time"),
         };
         let first = self.runs().next().map_or(0, |run| run.seed);
         let last = self.runs().last().map_or(0, |run| run.seed);
         let seeds = if first == last { format!("seed {first}") } else { format!("means of seeds {first} to {last}") };
-        format!("{} nodes, {} GPUs; {method}; {seeds}", self.nodes, self.gpus)
+        let nodes = if self.nodes == 1 { "node" } else { "nodes" };
+        let gpus = if self.gpus == 1.0 { "GPU" } else { "GPUs" };
+        format!("{} {nodes}, {} {gpus}; {method}; {seeds}", self.nodes, self.gpus)
     }
 
     /// The sizes of jobs that occur, smallest first.

@@ -32,6 +32,12 @@ fn unquoted(field: &str) -> &str {
     field.trim().trim_matches('"').trim()
 }
 
+/// Whether a column extends a name, or has a word that abbreviates it: `gpu_count` for `gpus`.
+fn resembles(column: &str, name: &str) -> bool {
+    let abbreviates = |word: &str| word.len() >= 3 && name.starts_with(word.trim_end_matches('s'));
+    column.starts_with(name) || !name.contains('_') && column.split('_').any(abbreviates)
+}
+
 impl<'a> Table<'a> {
     /// Finds the first line with several columns of which one is in `keys`. Lines end with a line feed.
     pub fn find(text: &'a str, keys: &[&str]) -> Option<Table<'a>> {
@@ -65,8 +71,8 @@ impl<'a> Table<'a> {
             if known().any(|name| name == column) {
                 continue;
             }
-            let missing = || known().filter(|name| !self.has(name));
-            let extended = missing().find(|name| column.starts_with(name));
+            let missing = || known().filter(|name| *name != "name" && !self.has(name));
+            let extended = missing().find(|name| resembles(column, name));
             if let Some(meant) = extended.or_else(|| closest(column, missing())) {
                 return Err(format!("line {line}: unknown column {column:?}; rename it to {meant}, or remove it"));
             }
@@ -160,11 +166,12 @@ impl Row<'_> {
         self.parse(column, "a number of CPUs, such as 4 or 500m", parse)
     }
 
-    /// Returns bytes. Less than a megabyte is refused, because the unit was probably forgotten.
+    /// Returns bytes. A number without a unit is refused: exports have bytes, kilobytes or megabytes.
     pub fn memory(&self, column: &str) -> Result<Option<i64>, String> {
         let parse = |text: &str| {
             let bytes = quantity::units(text.replace(' ', "").trim_end_matches('B'))?;
-            (bytes == 0 || (1_000_000..1 << 50).contains(&bytes)).then_some(bytes)
+            let has_unit = text.ends_with(char::is_alphabetic);
+            (bytes == 0 || has_unit && (1_000_000..1 << 50).contains(&bytes)).then_some(bytes)
         };
         self.parse(column, "an amount of memory with a unit, such as 16Gi", parse)
     }
@@ -197,9 +204,15 @@ pub(super) fn date_millis(text: &str) -> Option<u64> {
 
 fn millis(text: &str) -> Option<u64> {
     let go = |text: &str| Some(GoDuration::parse(text).ok()?.non_negative()?.as_secs_f64());
+    // Days come first: `2d12h`, or Slurm's `2-12:00:00`.
+    let (days, text) = match text.split_once(if text.contains(':') { '-' } else { 'd' }) {
+        Some((days, rest)) => (go(&format!("{days}s"))?, if rest.is_empty() { "0" } else { rest }),
+        None => (0.0, text),
+    };
     let seconds = match text.splitn(4, ':').collect::<Vec<_>>()[..] {
         [hours, minutes, seconds] => go(&format!("{hours}h{minutes}m{seconds}s"))?,
-        _ => text.parse().ok().or_else(|| go(text))?,
+        _ => text.parse::<f64>().ok().filter(|_| days == 0.0).or_else(|| go(text))?,
     };
+    let seconds = seconds + 86_400.0 * days;
     (0.0..=MAX_SECONDS).contains(&seconds).then(|| (seconds * 1000.0).round() as u64)
 }

@@ -47,6 +47,33 @@ fn a_preempted_gang_loses_its_work_and_starts_again() {
 }
 
 #[test]
+fn a_job_that_never_gets_its_gpus_back_waits_until_the_end() {
+    let run = replay(&[TWO_NODES, "arrival,gpus,pods,priority\n0,8,2,0\n60,1,1,5\n161,1,1,5"], "default", TIMELINE, 1);
+    assert_eq!((run.all.displaced, run.all.max_wait_seconds), (1, Some(100.0)));
+}
+
+#[test]
+fn packing_overrides_only_the_spread_that_pods_have_not_asked_for() {
+    let nodes_in_use = |constraints: serde_json::Value| {
+        let object = |kind: &str, name: usize, spec: &serde_json::Value| {
+            let metadata = json!({"name": name.to_string(), "labels": {"app": "a"}});
+            json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec}).to_string()
+        };
+        let container = json!({"resources": {"limits": {"nvidia.com/gpu": 1}}});
+        let spec = json!({"containers": [container], "topologySpreadConstraints": constraints});
+        let mut files: Vec<String> = (0..8).map(|name| object("Pod", name, &spec)).collect();
+        files.extend([TWO_NODES.into(), object("Service", 0, &json!({"selector": {"app": "a"}}))]);
+        replay(&Vec::from_iter(files.iter().map(String::as_str)), "packing", TIMELINE, 1).final_nodes
+    };
+    assert_eq!(nodes_in_use(json!([])), 1);
+    let own = json!({
+        "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {"matchLabels": {"app": "a"}},
+    });
+    assert_eq!(nodes_in_use(json!([own])), 2);
+}
+
+#[test]
 fn a_queue_gets_its_guarantee_back() {
     let queue = |name: &str| {
         let share = |quota| json!({"quota": quota, "limit": -1, "overQuotaWeight": 1});
@@ -144,6 +171,7 @@ fn files_are_read_as_people_save_them() {
     let plain = "arrival,duration,gpus,memory,gpu_model\n60,5400,0.5,16Gi,T4\n";
     for text in [
         "\u{feff}Jobs of May\r\n\r\nArrival;Duration;GPUs;Memory;GPU model;\r\n;;;;;\r\n1m;1:30:00;0,5;16 GiB;T4;\r\n",
+        "arrival,duration,gpus,memory,gpu_model,namespace,time_limit\n0-00:01:00,0.0625d,0.5,16Gi,T4,x,0",
         "gpus\tuser\tarrival\tduration\tmemory\tgpu_model\r# comment\r.5\tx\t1970-01-01 00:01\t1.5h\t16384Mi\t \"T4\"",
     ] {
         assert_eq!(read(text.as_bytes()), read(plain.as_bytes()), "{text}");
@@ -158,6 +186,9 @@ fn errors_name_the_line_and_the_remedy() {
         ("title\n\narrival,gpus\n\n\n0,1.5", "file: line 6, column gpus: \"1.5\" is neither"),
         ("arrival,gpu\n0,1", "line 1: unknown column \"gpu\"; rename it to gpus"),
         ("arrival,memory\n0,16", "line 2, column memory: \"16\" is not an amount of memory with a unit"),
+        ("arrival,memory\n0,1031000", "with a unit"),
+        ("arrival,gpu_count\n0,1", "rename it to gpus"),
+        ("arrival,mem\n0,1", "rename it to memory"),
         ("arrival;duration\n0;1.200", "is ambiguous"),
         ("arrival,duration\n0,NaN", "is not a time"),
         ("arrival,gpus\n0,1\n2026-01-01 00:00,1", "line 3, column arrival"),

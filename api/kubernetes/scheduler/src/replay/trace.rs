@@ -138,16 +138,16 @@ impl Trace {
         if gpus > 1.0 && gpus.fract() != 0.0 {
             return Err(row.error("gpus", "is neither a part of one GPU nor a whole number"));
         }
-        let time_limit = row.duration("time_limit")?;
+        let time_limit = row.duration("time_limit")?.filter(|limit| *limit > 0);
         let pod = Arc::new(TracePod {
             milli_cpu: row.cpu("cpu")?.unwrap_or(0),
             memory: row.memory("memory")?.unwrap_or(0),
             gpus: gpus.ceil() as i64,
             share: ((gpus * WHOLE as f64).round() as i64).clamp(1, WHOLE),
             models: name(row, "gpu_model")?,
-            queue: name(row, "queue")?,
+            queue: name(row, "queue")?.to_lowercase(),
             priority: row.whole("priority", i32::MIN.into(), i32::MAX.into())?.unwrap_or(0),
-            time_limit: time_limit.map(|millis| millis.div_ceil(1000).max(1)),
+            time_limit: time_limit.map(|millis| millis.div_ceil(1000)),
         });
 
         let date = row.date("arrival");

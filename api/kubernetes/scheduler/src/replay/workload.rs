@@ -180,8 +180,10 @@ impl Workload {
 
         let given: FxHashMap<&str, f64> =
             trace.nodes.iter().filter_map(|node| Some((&*node.name, node.price?))).collect();
+        let mut cordoned = 0;
         for node in self.objects.of(&Gvr::NODES) {
             let node: Arc<NodeView> = view(node)?;
+            cordoned += usize::from(node.spec.unschedulable);
             let name = &node.spec.name;
             let mut capacity = Amounts::of(&node.spec.allocatable);
             capacity.gpu += devices.get(&**name).unwrap_or(&0);
@@ -192,6 +194,9 @@ impl Workload {
         }
         self.daemons.retain(|pod| self.nodes.contains_key(&pod.node_name));
 
+        if cordoned > 0 {
+            self.notes.push(format!("cordoned nodes, which count as capacity but get no pods: {cordoned}"));
+        }
         let unpriced = self.nodes.values().filter(|price| price.is_none()).count();
         if (1..self.nodes.len()).contains(&unpriced) {
             self.notes.push(format!("the cost leaves out {unpriced} nodes without a price"));

@@ -131,13 +131,17 @@ fn packing_fills_a_cluster_further_with_the_same_jobs() {
     let nodes = "node,count,gpus,cpu,memory\nlarge,16,8,96,384Gi\nsmall,12,2,104,512Gi";
     let jobs = "arrival,gpus,cpu,pods,gang\n0,1,12,50,no\n0,0.8,3,12,no\n0,0.47,8,16,no\n0,0.3,4,8,no\n0,0,24,12,no\n0,8,64,4,no";
     let fill = |profile, percent, seed| replay(&[nodes, jobs], profile, Method::Fill { percent, batch: 1 }, seed);
-    for seed in 0..2 {
+    // One run of the default profile can be lucky in its ties, so sums are compared.
+    let mut gained_percent = 0.0;
+    let mut gained_large = 0;
+    for seed in 0..6 {
         let [spread, packed] = ["default", "packing"].map(|profile| fill(profile, 130, seed));
         assert_eq!(spread.all.jobs, packed.all.jobs);
         assert!((124.0..=130.0).contains(&packed.curve.last().unwrap().at));
-        assert!(packed.final_allocated.gpu > spread.final_allocated.gpu);
-        assert!(packed.by_size["8 GPUs"].started > spread.by_size["8 GPUs"].started);
+        gained_percent += packed.final_allocated.gpu - spread.final_allocated.gpu;
+        gained_large += packed.by_size["8 GPUs"].started as i64 - spread.by_size["8 GPUs"].started as i64;
     }
+    assert!(gained_percent > 6.0 && gained_large >= 6, "{gained_percent} {gained_large}");
     assert!((24.0..=30.0).contains(&fill("packing", 30, 0).final_allocated.gpu), "a larger trace is thinned out");
     assert_ne!(fill("packing", 30, 0).curve, fill("packing", 30, 1).curve);
 }

@@ -327,3 +327,24 @@ fn pods_with_claims_choose_evenly_among_equal_nodes_and_zones() {
         assert!(wins.iter().all(|wins| (12..55).contains(wins)), "{rule:?}: {wins:?}");
     }
 }
+
+#[test]
+fn an_earlier_subrequest_outweighs_a_slightly_emptier_node() {
+    let mut cluster = Cluster::default();
+    cluster.set_device_class(&"gpu".into(), Some(DeviceClass::default()));
+    for (at, milli_cpu, gpus) in [(0, 8000, 1), (1, 6000, 2)] {
+        let allocatable = Resources { milli_cpu, ..Resources::default() };
+        cluster.upsert_node(&NodeSpec { name: name(at), pods: 1, allocatable, ..NodeSpec::default() });
+        cluster.set_resource_slice(&name(at), Some(slice(at, gpus)));
+    }
+    let pod = TestPod { id: PodId(0), application: 0, priority: 0, milli_cpu: 1000, gpu_share: 1, rule: Rule::None };
+    let submitted = pod.submit(&mut cluster);
+    let mut two_or_one = claim(WHOLE_GPU);
+    let any = two_or_one.requests[0].choices.remove(0);
+    let choice = |count| DeviceSubRequest { name: name(count), amount: AllocationMode::Exactly(count), ..any.clone() };
+    two_or_one.requests[0].choices = vec![choice(2), choice(1)];
+    cluster.set_resource_claim(&"".into(), &name(pod.id.0), Some(two_or_one));
+
+    cluster.schedule(&[submitted]);
+    assert_eq!(cluster.placed(pod.id), cluster.node("1"));
+}

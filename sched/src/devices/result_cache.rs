@@ -85,7 +85,7 @@ impl ShapeResults {
     }
 }
 
-/// The results of all shapes, by hash. Only the thread that commits looks up shapes, so nobody waits for the mutex.
+/// The results of all shapes, by hash. Only the thread that commits looks up shapes, so the mutex is always free.
 #[derive(Debug, Default)]
 pub(crate) struct ResultCache(Mutex<FxHashMap<u64, Arc<ShapeResults>>>);
 

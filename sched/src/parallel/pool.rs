@@ -115,7 +115,7 @@ fn serve(mut helper: RoundHelper, is_stopped: &AtomicBool) {
 impl Drop for WorkerPool {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::Release);
-        // Helpers hold no borrowed data, so nobody has to wait for their end.
+        // Helpers hold no borrowed data, so they are not joined.
         self.helpers.iter().for_each(|helper| helper.thread().unpark());
     }
 }

@@ -195,6 +195,9 @@ impl Model {
         let Some(group) = self.pod_groups.get_mut(entry) else { return };
         group.waiting.remove(&id);
         group.placed.insert(id);
+        if group.bound.is_empty() {
+            group.reached_minimum = Some(group.minimum());
+        }
         self.cluster.set_group(id, Some(GroupId(entry.0)));
         self.update_group_rules(entry);
     }

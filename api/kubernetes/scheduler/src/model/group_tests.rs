@@ -229,7 +229,7 @@ impl World {
 #[test]
 fn after_refusals_kills_and_lost_nodes_no_gang_runs_in_part_and_each_that_fits_runs() {
     let mut causes = Vec::new();
-    for seed in 0..std::env::var("KELSON_TEST_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(60) {
+    for seed in 0..std::env::var("KELSON_TEST_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(80) {
         let rng = &mut StdRng::seed_from_u64(seed);
         let mut world = World::new(10, evicting_profile());
         world.settings.config.workers = 1 + seed as usize % 3;

@@ -37,7 +37,7 @@ pub struct Group {
     pub label_minimum: usize,
     /// Highest priority of the members.
     pub priority: Option<i32>,
-    /// The latest minimum that the bound members have reached, less the members that have succeeded since.
+    /// The minimum that the gang was placed with or has reached, less the members that have succeeded since.
     pub reached_minimum: Option<usize>,
     /// Time of the first attempt since the gang has run in part.
     pub partial_since: Option<u64>,
@@ -137,7 +137,7 @@ impl PodGroups {
         for members in [&mut group.waiting, &mut group.gated, &mut group.placed, &mut group.bound, &mut group.refused] {
             members.remove(&pod);
         }
-        if group.bound.is_empty() {
+        if group.placed.is_empty() {
             group.reached_minimum = None;
         }
         if group.bound.is_empty() || group.waiting.is_empty() {

@@ -179,6 +179,18 @@ fn large_jobs_start_under_an_endless_stream_of_small_ones() {
 }
 
 #[test]
+fn a_reservation_also_keeps_a_part_of_the_limit() {
+    let mut world = World::new(8, 1, 0);
+    world.queue("a", None, 0, NODE_GPUS, 1);
+    world.submit(Job { runtime: Some(5), ..gang("a", 1, 1) });
+    let large = world.submit(gang("a", 1, NODE_GPUS));
+    world.submit(gang("a", 1, 1));
+    world.run(6 + GRACE);
+    assert_eq!(world.evictions, [Ground::Backfill]);
+    assert!(world.jobs[large].started.is_some());
+}
+
+#[test]
 fn a_reservation_behind_an_endless_pod_moves_on() {
     let mut world = World::new(2, 1, 0);
     world.queue("a", None, NO_LIMIT, NO_LIMIT, 1);

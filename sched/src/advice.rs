@@ -10,7 +10,7 @@ use crate::reason::{Filter, Reason};
 const MAX_SCORE: i64 = 1 << 48;
 
 /// What an outside party says of nodes for one pod class. A node that it does not accept is not feasible.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeAdvice {
     /// The weighted score, or the reason of a rejection. By name, because nodes come and go while the party is asked.
     nodes: FxHashMap<Arc<str>, Result<i64, Arc<str>>>,

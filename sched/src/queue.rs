@@ -259,6 +259,26 @@ impl SchedulingQueue {
         woken.iter().map(|(id, entry)| Pod { id: **id, class: entry.class.clone(), priority: entry.rank.0.0 }).collect()
     }
 
+    /// Returns a pod in flight without an attempt. It is in backoff until this time.
+    pub fn defer(&mut self, id: PodId, until: u64) {
+        if let Some(entry) = self.entries.get_mut(&id).filter(|entry| entry.part == Part::InFlight) {
+            entry.attempts -= 1;
+            entry.rejected_by = FilterSet::default();
+            entry.part = Part::Backoff { until };
+            self.backoff.insert((until, id));
+        }
+    }
+
+    /// Lets the next backoff of a pod count from now, because its attempt has taken time.
+    pub fn prolong_attempt(&mut self, id: PodId, now: u64) {
+        self.entries.entry(id).and_modify(|entry| entry.last_attempt = now);
+    }
+
+    /// Leaves it to the caller to wake a rejected pod. [`SchedulingQueue::woken_in_backoff`] does not list it.
+    pub fn ignore_events(&mut self, id: PodId) {
+        self.entries.entry(id).and_modify(|entry| entry.rejected_by = FilterSet::default());
+    }
+
     /// Activates a pod that is in backoff.
     pub fn end_backoff(&mut self, id: PodId) {
         if let Some(Part::Backoff { until }) = self.entries.get(&id).map(|entry| entry.part) {

@@ -58,7 +58,7 @@ pub(crate) struct Node {
 pub(crate) struct ClusterState {
     pub rules: ReleaseRules,
     /// Outside filters and scores by class id. Mostly empty.
-    pub advice: FxHashMap<u64, NodeAdvice>,
+    pub advice: FxHashMap<u64, Arc<NodeAdvice>>,
     pub ledger: ResourceLedger,
     pub columns: ResourceColumns,
     pub journal: ChangeJournal,

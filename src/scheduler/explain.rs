@@ -86,6 +86,9 @@ async fn pod(options: Pod) -> Result<()> {
     let client = client::new(&context, "kelson-explain")?;
     let namespace = options.namespace.unwrap_or(context.namespace);
     let settings = options.scheduler.settings(&client).await?;
+    if settings.extensions.has_extenders {
+        eprintln!("note: the scheduler has extenders, which are not asked here; the pod's condition has their reasons");
+    }
     let explained = explain_configured(&client, &settings, &namespace, &options.name).await;
     let explained = explained.with_context(|| format!("pod {namespace}/{}", options.name))?;
     match options.output {

@@ -26,7 +26,10 @@ pub struct SettingsFlags {
 impl SettingsFlags {
     /// Returns what the cluster publishes, where the flags say nothing else.
     pub async fn settings(&self, client: &Client) -> Result<Settings> {
-        let published = Settings::published(client).await.map_err(anyhow::Error::msg)?;
+        let published = match Settings::published(client).await {
+            Err(_) if self.scheduler_config.is_some() => None,
+            read => read.map_err(anyhow::Error::msg)?,
+        };
         let features = match &published {
             Some(published) if self.feature_gates.is_empty() => published.features,
             _ => scheduler_features(with_named_gates(

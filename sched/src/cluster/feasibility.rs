@@ -1,5 +1,7 @@
 //! Finds the nodes that pass the filters for a pod, without placing it.
 
+use std::sync::Arc;
+
 use rustc_hash::FxHashMap;
 
 use crate::advice::NodeAdvice;
@@ -12,7 +14,7 @@ use crate::pods::class::{Pod, PodClass};
 impl Cluster {
     /// Restricts the placement of a class until [`Cluster::clear_advice`]. Clear it before [`Cluster::preempt`], whose
     /// results are cached.
-    pub fn set_advice(&mut self, class: &PodClass, advice: NodeAdvice) {
+    pub fn set_advice(&mut self, class: &PodClass, advice: Arc<NodeAdvice>) {
         self.state.advice.insert(class.id, advice);
     }
 

@@ -38,6 +38,7 @@ struct Published {
     profiles: Value,
     /// By profile. Extenders change these.
     ignored_resources: Vec<Vec<String>>,
+    has_extenders: bool,
     features: Features,
 }
 
@@ -50,11 +51,10 @@ impl Settings {
         let published = Published {
             profiles: self.extensions.written_profiles.clone(),
             ignored_resources: self.config.profiles.iter().map(|one| names(&one.core.ignored_resources)).collect(),
+            has_extenders: self.extensions.has_extenders,
             features: self.features,
         };
-        let is_usual = published.profiles.is_null()
-            && published.ignored_resources.iter().all(Vec::is_empty)
-            && published.features == usual;
+        let is_usual = published.profiles.is_null() && !published.has_extenders && published.features == usual;
         let wanted = (!is_usual).then(|| json!(published).to_string());
         Box::pin(async move {
             if let Err(error) = retry(None, || write(&client, wanted.as_deref())).await {
@@ -103,7 +103,8 @@ async fn write(client: &Client, wanted: Option<&str>) -> Result<(), ApiError> {
 fn decode(text: &str) -> Result<Settings, String> {
     let published: Published = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let file = json!({"apiVersion": VERSION, "kind": KIND, "profiles": published.profiles});
-    let (mut file, extensions) = read_extended(file, |_| Err("leader election is not published".into()))?;
+    let (mut file, mut extensions) = read_extended(file, |_| Err("leader election is not published".into()))?;
+    extensions.has_extenders = published.has_extenders;
     for (profile, ignored) in file.profiles.iter_mut().zip(published.ignored_resources) {
         profile.core.ignored_resources = ignored.into_iter().map(Into::into).collect();
     }

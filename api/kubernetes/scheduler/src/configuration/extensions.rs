@@ -39,6 +39,8 @@ pub struct Extensions {
     pub(crate) written_profiles: serde_json::Value,
     /// In the order of their calls.
     pub(crate) extenders: Vec<Extender>,
+    /// Whether the scheduler has extenders. Published settings have only this fact.
+    pub has_extenders: bool,
     /// `parallelism`, at least 1.
     pub parallelism: Option<usize>,
 }

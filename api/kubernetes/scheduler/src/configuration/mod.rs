@@ -145,7 +145,13 @@ pub fn read_extended(
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
     Ok((
         Configuration { leader_election, kubeconfig, profiles, waits },
-        Extensions { profiles: optional, written_profiles, extenders, parallelism },
+        Extensions {
+            profiles: optional,
+            written_profiles,
+            has_extenders: !extenders.is_empty(),
+            extenders,
+            parallelism,
+        },
     ))
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use kelson_wire::kube::{Cache, Client, Gvr, Keyed, Reflector};
+use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -31,6 +32,8 @@ const MAX_REASONS: usize = 32;
 const REJECTED: &str = "node(s) were rejected by an extender";
 /// Time for which the answer to a binding is awaited, at least. The pod keeps its node meanwhile.
 const BIND_PATIENCE: Duration = Duration::from_secs(300);
+/// Least time between two warnings of skipped extenders, and between two reads of a pod whose binding hangs.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The extenders of a running scheduler.
 pub struct Extenders {
@@ -92,7 +95,7 @@ impl Extenders {
         if passed.is_empty() {
             (passed, verdicts) = self.filter(pod, text, nodes).await?;
         }
-        passed.iter().for_each(|node| verdicts.advice.accept(node.clone()));
+        passed.iter().for_each(|node| Arc::make_mut(&mut verdicts.advice).accept(node.clone()));
         if passed.len() < 2 {
             return Ok(verdicts);
         }
@@ -105,7 +108,8 @@ impl Extenders {
         for (scores, (extender, _)) in join_all(calls).await.into_iter().zip(scorers) {
             // Scores are never required.
             for HostPriority { host, score } in scores.inspect_err(|why| skip(why)).unwrap_or_default() {
-                verdicts.advice.add_score(&host, score.saturating_mul(extender.weight).saturating_mul(SCORE_SCALE));
+                Arc::make_mut(&mut verdicts.advice)
+                    .add_score(&host, score.saturating_mul(extender.weight).saturating_mul(SCORE_SCALE));
             }
         }
         Ok(verdicts)
@@ -229,7 +233,11 @@ impl Extenders {
         };
         // In place of an ignorable extender the scheduler binds to the same node, so a late binding does no harm.
         let timeout = if extender.is_ignorable { extender.timeout } else { extender.timeout.max(BIND_PATIENCE) };
-        let (why, may_be_running) = match extender.endpoint.post(verb, &arguments, timeout).await {
+        let response = tokio::select! {
+            response = extender.endpoint.post(verb, &arguments, timeout) => response,
+            outcome = self.await_settled(binding, extender.timeout.max(MIN_INTERVAL)) => return outcome,
+        };
+        let (why, may_be_running) = match response {
             Ok(BindingResponse { error: Some(why) }) if !why.is_empty() => (why, false),
             Ok(_) => return BindingResult::Bound,
             Err(error) => (error.message, error.may_be_running),
@@ -246,10 +254,30 @@ impl Extenders {
         // The extender may have failed after it bound the pod.
         binder::refusal(&self.client, binding, shortened(&why).into()).await
     }
+
+    /// Reads a pod at intervals until it is bound or deleted. A hanging request then gives up its slot.
+    async fn await_settled(&self, binding: &PodBinding, interval: Duration) -> BindingResult {
+        tokio::time::sleep(interval).await;
+        let meta = binding.view.meta();
+        tracing::warn!(pod = meta.key(), "an extender is slow to bind; the pod keeps its node");
+        loop {
+            match binder::get_pod(&self.client, binding).await {
+                BindingResult::Unknown(_) => {}
+                BindingResult::Changed(view) if view.meta().uid == meta.uid && view.node_name.is_empty() => {}
+                outcome => return outcome,
+            }
+            tokio::time::sleep(interval).await;
+        }
+    }
 }
 
 fn skip(why: &str) {
-    tracing::info!("an extender is skipped: {}", shortened(why));
+    static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
+    let mut warned = WARNED.lock();
+    if warned.is_none_or(|at| at.elapsed() >= MIN_INTERVAL) {
+        *warned = Some(Instant::now());
+        tracing::warn!("an extender is skipped: {}", shortened(why));
+    }
 }
 
 fn shortened(message: &str) -> &str {
@@ -287,7 +315,7 @@ fn apply_filter(
         verdicts.unresolvable += usize::from(unresolvable.contains_key(&*node));
         let given = unresolvable.get(&*node).or(failed.get(&*node)).map(|why| shortened(why));
         let why = given.filter(|why| reasons.len() < MAX_REASONS || reasons.contains_key(why)).unwrap_or(REJECTED);
-        verdicts.advice.reject(node, reasons.entry(why).or_insert_with(|| why.into()).clone());
+        Arc::make_mut(&mut verdicts.advice).reject(node, reasons.entry(why).or_insert_with(|| why.into()).clone());
     }
     Ok(())
 }

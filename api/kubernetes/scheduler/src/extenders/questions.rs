@@ -46,7 +46,7 @@ pub enum Answer {
 /// The results of the offered nodes.
 #[derive(Default)]
 pub struct Verdicts {
-    pub advice: NodeAdvice,
+    pub advice: Arc<NodeAdvice>,
     /// Number of rejected nodes.
     pub rejected: usize,
     /// Number of those on which the extender expects no help from preemption.

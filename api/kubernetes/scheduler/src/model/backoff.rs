@@ -37,11 +37,6 @@ impl Model {
                 }
                 continue;
             }
-            // Only an attempt shows what extenders accept.
-            if self.has_extender(id, |extender| extender.filter.is_some()) {
-                continue;
-            }
-
             let key = (Arc::as_ptr(&queued.class), queued.priority);
             if allowances.len() < max_classes && !allowances.contains_key(&key) {
                 let nodes = self.classified(id).map_or(0, |pod| self.cluster.feasible_nodes(&pod, MAX_ACTIVATED).len());

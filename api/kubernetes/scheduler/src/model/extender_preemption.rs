@@ -10,7 +10,7 @@ use crate::extenders::lanes::Consultation;
 use crate::extenders::questions::{Candidate, Subject};
 use crate::model::Model;
 
-/// Extenders are offered the cheapest tenth of the nodes, and at least so many.
+/// Extenders are offered a tenth of the nodes at a time, cheapest first, and at least so many.
 const MIN_CANDIDATES: usize = 100;
 
 impl Model {
@@ -25,11 +25,8 @@ impl Model {
     ) -> Option<Subject> {
         let mut found = if diagnosis.nodes == 0 { Err(None) } else { self.find_preemption(pod) };
         if found.is_ok() && self.has_extender(pod.id, |extender| extender.preempt.is_some()) {
-            let mut offered = self.cluster.preemption_candidates(pod);
-            offered.truncate(MIN_CANDIDATES.max(diagnosis.nodes / 10));
-            let candidates = offered.iter().map(|preemption| self.candidate(preemption)).collect();
-            consultation.failure = Some((diagnosis, offered));
-            return Some(Subject::Victims(candidates));
+            let all = self.cluster.preemption_candidates(pod);
+            return Some(self.offer_candidates(consultation, diagnosis, all));
         }
 
         // The core has no obstacle for the nodes that only extenders reject.
@@ -45,6 +42,19 @@ impl Model {
         None
     }
 
+    fn offer_candidates(
+        &self,
+        consultation: &mut Consultation,
+        diagnosis: Arc<Diagnosis>,
+        all: Vec<Preemption>,
+    ) -> Subject {
+        let offered: Vec<_> =
+            all.into_iter().skip(consultation.vetoed).take(MIN_CANDIDATES.max(diagnosis.nodes / 10)).collect();
+        let candidates = offered.iter().map(|preemption| self.candidate(preemption)).collect();
+        consultation.failure = Some((diagnosis, offered));
+        Subject::Victims(candidates)
+    }
+
     fn candidate(&self, preemption: &Preemption) -> Candidate {
         let view = |id: PodId| Some(self.pods.get(&id)?.view.clone());
         let victims = preemption.victims.iter().copied();
@@ -56,17 +66,24 @@ impl Model {
         }
     }
 
-    /// Begins the cheapest of the preemptions that the extenders have left, and ends the attempt.
+    /// Begins the cheapest of the preemptions that the extenders have left. Without one, it offers further nodes.
     pub(super) fn preempt_as_chosen(
         &mut self,
-        consultation: &Consultation,
+        consultation: &mut Consultation,
         chosen: &[Candidate],
         now: u64,
         batch: &mut BatchResult,
-    ) {
-        let Some((diagnosis, offered)) = &consultation.failure else { return };
-        let Some(pod) = self.classified(consultation.entry) else { return };
+    ) -> Option<Subject> {
+        let (diagnosis, offered) = &consultation.failure.take()?;
+        let pod = self.classified(consultation.entry)?;
         let present = self.cluster.preemption_candidates(&pod);
+        if chosen.is_empty() {
+            consultation.vetoed += offered.len();
+            if consultation.vetoed < present.len() {
+                return Some(self.offer_candidates(consultation, diagnosis.clone(), present));
+            }
+        }
+
         let resolve = |candidate: &Candidate| {
             let node = self.cluster.node(&candidate.node)?;
             // An answer holds only while the node needs the evictions that were offered.
@@ -79,11 +96,13 @@ impl Model {
         };
         let cheapest = chosen.iter().filter_map(resolve).min_by_key(|preemption| preemption.cost);
         if cheapest.is_none() && !chosen.is_empty() || self.is_outdated(consultation, &pod) {
-            return self.queue.retry(pod.id, now);
+            self.queue.retry(pod.id, now);
+            return None;
         }
 
         let refusal = Some(PreemptionFailure::Ineligible("no candidate node for preemption"));
         let room = cheapest.map(|found| self.begin_preemption(&pod, &found, now)).ok_or(refusal);
         self.reject_pod(&pod, diagnosis, &diagnosis.to_string().into(), room, now, batch);
+        None
     }
 }

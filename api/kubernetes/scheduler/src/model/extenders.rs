@@ -20,12 +20,18 @@ impl Model {
         self.extensions.extenders.iter().any(|extender| is_wanted(extender) && manages(extender))
     }
 
-    /// Moves an entry of the queue to its lane. Returns false if no extender has a say in its placement.
-    pub(super) fn divert_to_extenders(&mut self, entry: &Pod) -> bool {
+    /// Moves an entry of the queue to its lane, or defers it. Returns false if it is to be placed now.
+    pub(super) fn divert_to_extenders(&mut self, entry: &Pod, now: u64) -> bool {
         let extenders = &self.extensions.extenders;
         if extenders.is_empty() {
             return false;
         }
+        if let Some((_, until)) = self.lanes.head_start(now).filter(|(priority, _)| *priority > entry.priority) {
+            self.queue.defer(entry.id, until);
+            self.lanes.deferred.insert(entry.id, until);
+            return true;
+        }
+
         let pods: Vec<_> = self.waiting_pods(entry.id).iter().filter_map(|id| self.pods.get(id)).collect();
         let has_say = |extender: &Extender| {
             (extender.examines_nodes() || extender.preempt.is_some())
@@ -35,7 +41,7 @@ impl Model {
         if lane.is_empty() {
             return false;
         }
-        self.lanes.push(lane, entry.id, entry.priority);
+        self.lanes.push(lane, entry.id, entry.priority, now);
         true
     }
 
@@ -43,6 +49,15 @@ impl Model {
     pub(super) fn wake_for_extenders(&mut self, now: u64) {
         self.lanes.changes += 1;
         std::mem::take(&mut self.lanes.rejected).into_iter().for_each(|entry| self.queue.wake_pod(entry, now));
+    }
+
+    /// Handles an update of a waiting pod. Extenders may depend on any of its fields.
+    pub(super) fn show_update_to_extenders(&mut self, id: PodId, now: u64) {
+        let entry = self.pod_groups.entry_of(id).unwrap_or(id);
+        self.lanes.open.values_mut().filter(|open| open.entry == entry).for_each(|open| open.changes = None);
+        if self.lanes.rejected.remove(&entry) {
+            self.queue.wake_pod(entry, now);
+        }
     }
 
     /// Begins attempts in the lanes without an open question.
@@ -80,7 +95,8 @@ impl Model {
         batch: &mut BatchResult,
     ) {
         let entry = consultation.entry;
-        let has_missed_change = consultation.changes != self.lanes.changes;
+        let has_missed_change = consultation.changes != Some(self.lanes.changes);
+        self.queue.prolong_attempt(entry, now);
         self.last_classified = None;
         let subject = self.next_subject(&mut consultation, answer, now, batch);
         self.cluster.clear_advice();
@@ -92,10 +108,18 @@ impl Model {
         }
 
         self.lanes.finish(entry);
+        let is_rejected =
+            consultation.vetoed > 0 || consultation.verdicts.values().any(|verdicts| verdicts.rejected > 0);
+        if is_rejected && self.is_waiting(entry) {
+            self.queue.ignore_events(entry);
+            self.lanes.rejected.insert(entry);
+        }
         if has_missed_change {
             self.queue.wake_pod(entry, now);
-        } else if self.is_waiting(entry) && consultation.verdicts.values().any(|verdicts| verdicts.rejected > 0) {
-            self.lanes.rejected.insert(entry);
+        }
+        if self.lanes.head_start(now).is_none() {
+            let deferred = self.lanes.deferred.drain().filter(|(_, until)| *until > now);
+            deferred.for_each(|(entry, _)| self.queue.end_backoff(entry));
         }
     }
 
@@ -116,16 +140,19 @@ impl Model {
         }
         match answer {
             None => {}
-            Some(Answer::Nodes(verdicts)) => {
+            Some(Answer::Nodes(mut verdicts)) => {
+                // Equal members mostly get equal answers, which share their memory.
+                if let Some(equal) =
+                    consultation.verdicts.values().next_back().filter(|last| last.advice == verdicts.advice)
+                {
+                    verdicts.advice = equal.advice.clone();
+                }
                 if let [node] = verdicts.advice.accepted().take(2).collect::<Vec<_>>()[..] {
-                    consultation.pinned.push((consultation.asked, node.clone()));
+                    consultation.pinned.extend(self.classified(consultation.asked).map(|pod| (pod, node.clone())));
                 }
                 consultation.verdicts.insert(consultation.asked, verdicts);
             }
-            Some(Answer::Victims(chosen)) => {
-                self.preempt_as_chosen(consultation, &chosen, now, batch);
-                return None;
-            }
+            Some(Answer::Victims(chosen)) => return self.preempt_as_chosen(consultation, &chosen, now, batch),
             Some(Answer::Failed(why)) => {
                 self.extender_failed(entry, &why.into(), now, batch);
                 return None;
@@ -146,7 +173,7 @@ impl Model {
             }
             self.last_attempted = Some(id);
             let Some(pod) = self.classified(id) else { continue };
-            let resolve = |(id, node): &(PodId, Arc<str>)| self.classified(*id).zip(self.cluster.node(node));
+            let resolve = |(pod, node): &(Pod, Arc<str>)| Some((pod.clone(), self.cluster.node(node)?));
             let pinned: Vec<_> = consultation.pinned.iter().filter_map(resolve).collect();
             let mut nodes = self.cluster.feasible_beside(&pod, &pinned);
             let nominated =
@@ -243,3 +270,7 @@ impl Model {
         self.queue.retry(entry, now);
     }
 }
+
+#[cfg(test)]
+#[path = "extender_tests.rs"]
+mod tests;

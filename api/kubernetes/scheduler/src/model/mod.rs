@@ -313,6 +313,10 @@ impl Model {
             PodStage::Idle | PodStage::Pending => {
                 let was_idle = tracked.stage == PodStage::Idle;
                 self.enqueue(id, now);
+                let is_own_report = (&before.condition, &before.nominated) != (&view.condition, &view.nominated);
+                if !was_idle && (has_new_template || !is_own_report) {
+                    self.show_update_to_extenders(id, now);
+                }
                 // An update that leaves the field as it is may be older than the nomination in memory.
                 if before.nominated != view.nominated || was_idle && view.nominated.is_some() {
                     self.follow_nomination(id);
@@ -405,6 +409,7 @@ impl Model {
         self.cluster.set_extended_claim(id, None);
         self.gated.remove(&id);
         self.lanes.rejected.remove(&id);
+        self.lanes.deferred.remove(&id);
         self.reports.remove(&id);
         self.queue.remove(id);
         self.volume_binder.cancel(id);
@@ -438,7 +443,7 @@ impl Model {
             if self.queues.is_enabled && self.submit_to_queue(pod.id, now, &mut batch) {
                 continue;
             }
-            if self.divert_to_extenders(&pod) {
+            if self.divert_to_extenders(&pod, now) {
                 continue;
             }
             if self.pod_groups.is_group(pod.id) {
@@ -574,6 +579,14 @@ impl Model {
             BindingResult::Changed(view) if view.meta().uid == binding.view.meta().uid => {
                 if view.node_name.is_empty() && !view.ended {
                     self.unreserve(id, now);
+                    if stage == Some(PodStage::Assumed) {
+                        self.report(
+                            id,
+                            SCHEDULER_ERROR,
+                            &"the binding was accepted, but the pod has no node".into(),
+                            None,
+                        );
+                    }
                 }
                 self.update_pod(&Arc::new(*view), now);
                 None
@@ -608,6 +621,9 @@ impl Model {
         }
         if let Some(tracked) = self.pods.get_mut(&id) {
             tracked.stage = PodStage::Pending;
+        }
+        if self.has_extender(id, |extender| extender.bind.is_some()) {
+            self.queue.prolong_attempt(id, now);
         }
         let before = self.queue.depths();
         self.queue.retry(id, now);

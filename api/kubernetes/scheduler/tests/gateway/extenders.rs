@@ -66,6 +66,15 @@ async fn placed(world: &World, pod: &str) -> String {
     node_of(&world.until(pod, |pods| !node_of(&pods[pod]).is_empty()).await[pod]).into()
 }
 
+/// Waits for four backoffs of a pod whose bindings the server refuses. Returns the bindings of other pods so far.
+async fn bindings_after_a_while(world: &World, server: &Server) -> usize {
+    let count =
+        |is_clock| server.requests("bind").iter().filter(|sent| (sent["PodName"] == "clock") == is_clock).count();
+    world.pod("clock", 1, json!({})).await;
+    world.until("retries", |_| count(true) > 4 && count(false) > 0).await;
+    count(false)
+}
+
 async fn labelled(world: &World, name: &str, labels: Value, mut spec: Value) {
     spec["containers"] = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "600m"}}}]);
     let pod = json!({"metadata": {"name": name, "labels": labels}, "spec": spec});
@@ -268,17 +277,39 @@ async fn a_gang_preempts_only_on_nodes_that_its_extender_accepts() {
 }
 
 #[tokio::test]
-async fn a_pod_keeps_its_node_after_a_proxy_gives_up_on_its_binding() {
+async fn a_pod_keeps_its_node_while_its_binding_may_be_running() {
+    for (is_silent, grace) in [(true, 1), (false, 600_000)] {
+        let world = cluster(&["a"]).await;
+        let server = Server::start(None, move |_, sent| async move {
+            match sent["PodName"] == "clock" {
+                true => json!({"Error": "no"}),
+                false if is_silent => std::future::pending().await,
+                false => json!(504),
+            }
+        })
+        .await;
+        let mut settings = settings(json!({"extenders": [server.entry(&["bind"], json!({"httpTimeout": "20ms"}))]}));
+        settings.config.confirm_within = std::time::Duration::from_millis(grace);
+        let _running = start(&world, settings);
+        world.pod("first", 600, json!({})).await;
+        assert_eq!(bindings_after_a_while(&world, &server).await, 1);
+        world.pod("other", 600, json!({})).await;
+        fails_with(&world, "other", "1 Insufficient cpu.").await;
+    }
+}
+
+#[tokio::test]
+async fn a_hanging_binding_gives_up_its_slot_when_its_pod_is_deleted() {
     let world = cluster(&["a"]).await;
-    let server = Server::plain(|_, _| json!(504)).await;
-    let mut settings = settings(json!({"extenders": [server.entry(&["bind"], for_gpus())]}));
-    settings.config.confirm_within = std::time::Duration::from_secs(600);
+    let server = Server::start(None, |_, _| std::future::pending()).await;
+    let mut settings = settings(json!({"extenders": [server.entry(&["bind"], json!({"httpTimeout": "1s"}))]}));
+    settings.config.bindings_in_flight = 1;
     let _running = start(&world, settings);
-    world.pod("managed", 600, with_gpu()).await;
-    world.until("a call", |_| !server.requests("bind").is_empty()).await;
-    world.pod("other", 600, json!({})).await;
-    let pods = fails_with(&world, "other", "1 Insufficient cpu.").await;
-    assert_eq!(condition_message(&pods["managed"]), "");
+    for calls in 1..=2 {
+        world.pod("p", 100, json!({})).await;
+        world.until("a call", |_| server.requests("bind").len() == calls).await;
+        world.client.delete(&Gvr::PODS, "default", "p", &json!({})).await.unwrap();
+    }
 }
 
 #[tokio::test]
@@ -360,7 +391,7 @@ async fn published_settings_have_the_profiles_and_never_an_extender() {
         .unwrap();
     let read = Settings::published(client).await.unwrap().unwrap();
     assert_eq!((&read.config.profiles, read.features), (&own.config.profiles, own.features));
-    assert!(read.extensions.is_empty() && !own.extensions.is_empty());
+    assert!(read.extensions.has_extenders && read.extensions.is_empty() && !own.extensions.is_empty());
 
     Settings::default().publish(client.clone(), Features::default()).await;
     assert!(Settings::published(client).await.unwrap().is_none());

@@ -218,7 +218,6 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
-        self.count_succeeded(delta);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
             // The pod was deleted, or replaced by another one of the same name.
@@ -241,6 +240,7 @@ impl Model {
         crate::quarantine::plant_panic(view.meta(), "panics-in-update");
         let uid = &view.meta().uid;
         if view.ended {
+            self.member_ended(view);
             self.delete_pod(uid, now);
             return;
         }
@@ -265,6 +265,8 @@ impl Model {
         });
         let Some(tracked) = self.pods.get_mut(&id) else { return };
         let before = std::mem::replace(&mut tracked.view, view.clone());
+        self.devices.claim_users.remove(id, &before);
+        self.devices.claim_users.insert(id, view);
         let has_new_template = before.template != view.template;
         self.has_news_for_backoff |= has_new_template;
         if has_new_template {
@@ -402,6 +404,9 @@ impl Model {
 
     fn delete_pod(&mut self, uid: &Arc<str>, now: u64) {
         let Some(id) = self.by_uid.remove(uid) else { return };
+        if let Some(tracked) = self.pods.get(&id) {
+            self.devices.claim_users.remove(id, &tracked.view);
+        }
         self.eviction_ended(id, now);
         self.pods.remove(&id);
         self.queues.touch(id);

@@ -148,6 +148,10 @@ impl VolumeFilter {
                     if on && storage.claim(&key).is_none() {
                         return Err(claim_not_found(Filter::VolumeRestrictions, name));
                     }
+                    let has = |filter| class.profile.filters.contains(filter);
+                    if !has(Filter::VolumeBinding) && has(Filter::NodeVolumeLimits) && storage.claim(&key).is_none() {
+                        return Err(claim_not_found(Filter::NodeVolumeLimits, name));
+                    }
                     if on && storage.is_exclusive(&key) {
                         self.exclusive.push(key.clone());
                     }

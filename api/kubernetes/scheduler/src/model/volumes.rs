@@ -73,7 +73,8 @@ impl Model {
         let drivers = delta.new.as_ref().map(|view| view.drivers.clone());
         let node = &delta.latest().meta().name;
         let events = self.cluster.set_volume_limits(node, limits) | self.cluster.set_node_drivers(node, drivers);
-        self.wake_pods(event(events!("CSINode"), delta), events, now);
+        // kube-scheduler also retries the pods that `VolumeBinding` has rejected.
+        self.wake_pods(event(events!("CSINode"), delta), events | ClusterEvents::VOLUMES, now);
     }
 
     /// Applies an update of a CSIStorageCapacity.

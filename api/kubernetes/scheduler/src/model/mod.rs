@@ -504,8 +504,8 @@ impl Model {
         let mut message: Option<(Arc<Diagnosis>, Arc<str>)> = None;
         for (pod, decision) in pods.iter().zip(decisions) {
             match decision {
-                // An earlier pod of the batch has preempted it.
-                Decision::Bound(_) if self.cluster.placed(pod.id).is_none() => self.queue.retry(pod.id, now),
+                // An earlier pod of the batch has preempted it. It has not failed, so it has no backoff.
+                Decision::Bound(_) if self.cluster.placed(pod.id).is_none() => self.queue.defer(pod.id, now),
                 Decision::Bound(node) => {
                     counted |= self.cluster.is_counted(&pod.class);
                     batch.bindings.extend(self.bind(pod, node));

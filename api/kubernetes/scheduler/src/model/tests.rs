@@ -498,3 +498,14 @@ fn a_preemptor_is_tried_as_soon_as_its_own_victim_is_gone() {
     assert_eq!(world.model.queue.depths(), [1, 1, 0]);
     assert_eq!(&*world.schedule(1)[0].node, "m");
 }
+
+#[test]
+fn a_pod_that_loses_its_node_within_its_batch_has_no_backoff() {
+    let mut world = World::new(&["n"]);
+    world.see(&bound("victim", "n"), 0);
+    world.see(&pod("high", r#","priority":9,"overhead":{"cpu":"400m"}}"#), 0);
+    world.see(&pod("small", r#","resources":{"requests":{"cpu":"100m"}}}"#), 0);
+    assert!(world.schedule(0).is_empty());
+    world.node("m", 1);
+    assert_eq!(names(&world.schedule(1)), ["small"]);
+}

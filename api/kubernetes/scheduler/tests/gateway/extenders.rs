@@ -271,7 +271,9 @@ async fn a_gang_preempts_only_on_nodes_that_its_extender_accepts() {
         labelled(&world, &format!("high-{node}"), gang(2), json!({"priority": 9})).await;
     }
     let server = Server::plain(|_, sent| all_but("a", &sent)).await;
-    let _running = extend(&world, &[server.entry(&["filter"], json!({}))]);
+    let profile = json!({"pluginConfig": [{"name": "GangScheduling", "args": {"coschedulingPreemption": true}}]});
+    let file = json!({"profiles": [profile], "extenders": [server.entry(&["filter"], json!({}))]});
+    let _running = start(&world, settings(file));
     let pods = world.until("the gang", all_bound).await;
     assert_eq!(requested(&pods), ["b", "c"].map(|node| (node.to_string(), 600)).into());
 }

@@ -51,6 +51,8 @@ impl Model {
                 _ => {}
             }
         }
+        // Further classes get the next pass, as long as passes find pods.
+        self.has_news_for_backoff |= allowances.len() == max_classes && self.queue.depths() != before;
         self.count_incoming("PopFromBackoffQ", before);
     }
 

@@ -125,11 +125,14 @@ fn a_new_claim_wakes_only_the_pods_that_name_it() {
     let other = pod("q", "b");
     world.see(&pod("p", "a"), 0);
     world.see(&other, 0);
-    assert!(world.schedule(0).bindings.is_empty());
+    world.schedule(0);
+    assert!(world.model.next_report().is_none(), "a new pod waits for its claim");
+    world.schedule(1000);
+    assert!(world.on_report_done().contains("could not find ResourceClaim"));
 
-    world.see_claim(claim("a", 1, &json!({})), 5000);
+    world.see_claim(claim("a", 1, &json!({})), 1001);
     assert_eq!(world.model.queue.depths(), [1, 0, 1]);
-    assert_eq!(&*world.place(5000).0.view.meta().name, "p");
+    assert_eq!(&*world.place(1001).0.view.meta().name, "p");
 
     world.lose(&other, 5000);
     assert_eq!(world.model.devices.claim_users.of(&("d".into(), "b".into())).count(), 0);

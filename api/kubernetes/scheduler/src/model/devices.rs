@@ -78,17 +78,6 @@ impl Model {
         }
     }
 
-    /// Activates the pods that name a new claim. It frees no device, so it helps no other pod.
-    fn wake_users(&mut self, what: &'static str, claim: &Key, now: u64) {
-        let before = self.queue.depths();
-        for id in self.devices.claim_users.of(claim) {
-            self.queue.wake_pod(self.pod_groups.entry_of(id).unwrap_or(id), now);
-            self.queues.core.wake();
-            self.has_news_for_backoff = true;
-        }
-        self.count_incoming(what, before);
-    }
-
     /// Ends the reservation for a pod's extended resources when the claim of its binding cycle holds the devices.
     fn confirm_extended_claim(&mut self, view: &ResourceClaimView) {
         let Some(id) = view.extended_for().and_then(|pod| self.by_uid.get(pod)).copied() else { return };

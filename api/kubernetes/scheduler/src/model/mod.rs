@@ -12,6 +12,7 @@ mod extenders;
 mod group_members;
 mod group_requests;
 mod group_summary;
+mod missing_claims;
 mod pod_groups;
 mod preemption;
 mod queues;
@@ -315,6 +316,9 @@ impl Model {
             PodStage::Idle | PodStage::Pending => {
                 let was_idle = tracked.stage == PodStage::Idle;
                 self.enqueue(id, now);
+                if before.template.claims != view.template.claims {
+                    self.queue.end_backoff(id);
+                }
                 let is_own_report = (&before.condition, &before.nominated) != (&view.condition, &view.nominated);
                 if !was_idle && (has_new_template || !is_own_report) {
                     self.show_update_to_extenders(id, now);
@@ -455,7 +459,7 @@ impl Model {
                 // Preserves the order of the queue.
                 self.schedule_alone(std::mem::take(&mut alone), now, &mut batch);
                 self.schedule_group(pod.id, now, &mut batch);
-            } else {
+            } else if pod.class.template().claims.is_empty() || !self.defer_for_claims(pod.id, now) {
                 alone.push(pod);
             }
         }

@@ -194,6 +194,8 @@ def shorten_setup(perf: Path) -> None:
     replace_all(executor, r"(?<=PollUntilContextTimeout\(tCtx, )1\*time.Second", "barrierInterval")
     replace_all(executor, r'^.*Logf\("namespace: %s, .*\n', "")
     replace_all(executor, r"_, err := getSpecFromTextTemplateFile(?=\([np].path)", "err := cachedSpec")
+    replace_once(perf / "runners.go", r"^.*strategy.PreparePatch\(.*", r"strategies.Lock()\n\g<0>\nstrategies.Unlock()")
+    replace_once(perf / "operations.go", r":= restMappingFromUnstructuredObj", ":= cachedMapping")
     nodes = perf / "node_util.go"
     loop = r"if err := inParallel(ctx, %s, func(i int) error {%s\1return nil\n}); err != nil {\nreturn err\n}\n"
     replace_once(nodes, r"(?s)for i := 0; i < numNodes; i\+\+ \{(.*?)^\t\}$", loop % ("numNodes", ""))
@@ -216,6 +218,9 @@ def prepare(workspace: Workspace) -> None:
     redirect_scheduler(kubernetes)
     observe_from_outside(tests / "scheduler")
     shorten_setup(tests / PERF)
+    # Kelson serves DeviceClasses only as v1, which has the same fields.
+    for template in (tests / PERF).glob("dra/templates/deviceclass-*.yaml"):
+        template.write_text(template.read_text().replace("resource.k8s.io/v1beta2", "resource.k8s.io/v1"))
     for unit_test in (tests / PERF).glob("*_test.go"):
         unit_test.unlink()
     combine(kubernetes, [*packages(kubernetes), PERF])

@@ -79,24 +79,22 @@ func (s *Scheduler) AwaitReady() error {
 	return s.await("/readyz", func(status int) bool { return status == http.StatusOK })
 }
 
-// Attempts returns the number of scheduling attempts with any result.
+// Attempts returns the number of scheduling attempts with any result, also of those that wait for volumes.
 func (s *Scheduler) Attempts() (int, error) {
 	status, text, err := s.get("/metrics")
 	if err != nil || status != http.StatusOK {
 		return 0, fmt.Errorf("GET /metrics: status %d, error %v", status, err)
 	}
-	sum := 0.0
+	sums := map[string]float64{}
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, "scheduler_schedule_attempts_total{") {
-			_, number, _ := strings.Cut(strings.TrimSpace(line), "} ")
-			value, err := strconv.ParseFloat(number, 64)
-			if err != nil {
-				return 0, err
-			}
-			sum += value
+		if fields := strings.Fields(line); len(fields) == 2 {
+			name, _, _ := strings.Cut(fields[0], "{")
+			value, _ := strconv.ParseFloat(fields[1], 64)
+			sums[name] += value
 		}
 	}
-	return int(sum), nil
+	// The first lacks pods whose binding has not ended, and the second lacks the pods of groups.
+	return int(max(sums["scheduler_schedule_attempts_total"], sums["scheduler_scheduling_algorithm_duration_seconds_count"])), nil
 }
 
 func (s *Scheduler) get(path string) (int, string, error) {

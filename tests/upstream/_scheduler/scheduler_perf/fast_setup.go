@@ -1,4 +1,4 @@
-// Shortens the creation of nodes and pods, which is not measured.
+// Shortens the creation of objects, which is not measured.
 
 package benchmark
 
@@ -9,7 +9,10 @@ import (
 	"os"
 	"sync"
 
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/workqueue"
+	"k8s.io/kubernetes/test/utils/client-go/ktesting"
 )
 
 // The number of requests at the same time, as upstream has it for pods.
@@ -17,6 +20,23 @@ const creators = 30
 
 // The objects of the template files that have no actions, by path.
 var constantSpecs sync.Map
+
+// Guards the strategies for nodes, which hand out label values in turn.
+var strategies sync.Mutex
+
+// The results of discovery, by kind.
+var mappings sync.Map
+
+func cachedMapping(tCtx ktesting.TContext, object *unstructured.Unstructured) (*meta.RESTMapping, error) {
+	if known, ok := mappings.Load(object.GroupVersionKind()); ok {
+		return known.(*meta.RESTMapping), nil
+	}
+	mapping, err := restMappingFromUnstructuredObj(tCtx, object)
+	if err == nil {
+		mappings.Store(object.GroupVersionKind(), mapping)
+	}
+	return mapping, err
+}
 
 func inParallel(ctx context.Context, count int, work func(int) error) error {
 	failures := make([]error, count)

@@ -86,6 +86,8 @@ pub struct Cluster {
     /// Pods whose eviction their budget has counted already.
     pub(crate) disrupted: FxHashSet<PodId>,
     pub(crate) budgets_epoch: u64,
+    /// No placed pod and no group has ever had a lower priority.
+    pub(crate) lowest_priority: i32,
     pub(crate) preemption_rankings: Vec<PreemptionRanking>,
     /// Pods by node row. Built by the first preemption or nomination.
     pub(crate) pods_by_node: Option<Vec<Vec<PodId>>>,
@@ -124,6 +126,7 @@ impl Cluster {
             budgets: Vec::new(),
             disrupted: FxHashSet::default(),
             budgets_epoch: 0,
+            lowest_priority: i32::MAX,
             preemption_rankings: Vec::new(),
             pods_by_node: None,
         }
@@ -242,6 +245,7 @@ impl Cluster {
     ) -> NodeId {
         let class = self.class_of_pod(id, template);
         let node = self.state.find_or_insert(node_name);
+        self.lowest_priority = self.lowest_priority.min(pod_state.priority);
         if let Some(placed) = self.pods.get_mut(id)
             && placed.node == node
             && Arc::ptr_eq(&placed.class, &class)
@@ -312,7 +316,9 @@ impl Cluster {
 
         let mut chosen = Vec::with_capacity(pods.len());
         let mut failed = FailedClasses::default();
-        for window in pods.chunks(lookahead::window(&self.state, &self.pool)) {
+        while chosen.len() < pods.len() {
+            let end = chosen.len() + lookahead::window(&self.state, &self.worker.rankings, &self.pool);
+            let window = &pods[chosen.len()..end.min(pods.len())];
             if self.pool.workers() > 1 && window.len() > 1 {
                 // A nominated pod mostly gets its node without a look at the others.
                 let needs_choice =
@@ -428,6 +434,7 @@ impl Cluster {
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);
+        self.lowest_priority = self.lowest_priority.min(pod.priority);
         let pod_state = PodState { priority: pod.priority, ..PodState::default() };
         self.index_pod(pod.id, node);
         self.pods.insert(pod.id, PlacedPod { node, class: pod.class.clone(), pod_state, reservations });

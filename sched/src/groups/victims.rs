@@ -46,6 +46,7 @@ impl Cluster {
     pub fn set_group_rules(&mut self, group: GroupId, priority: Option<i32>, is_evicted_whole: bool) {
         let Some(members) = self.groups.members.get_mut(&group) else { return };
         self.budgets_epoch += u64::from(members.priority != priority || members.is_evicted_whole != is_evicted_whole);
+        self.lowest_priority = self.lowest_priority.min(priority.unwrap_or(i32::MAX));
         members.priority = priority;
         members.is_evicted_whole = is_evicted_whole;
     }
@@ -87,12 +88,12 @@ impl Cluster {
             if group.is_some_and(|(id, group)| group.is_evicted_whole && !seen.insert(id)) {
                 continue;
             }
-            let unit = self.eviction_unit(pod);
+            // A member of high priority does not shield the others.
+            let mut unit = self.eviction_unit(pod);
+            unit.retain(|id| self.victim_priority(*id) < priority);
             let highest = unit.iter().map(|id| self.victim_priority(*id)).max();
             let started = unit.iter().map(|id| self.start_time(*id)).min();
-            if highest < Some(priority) {
-                units.push((Reverse((highest, group.is_some(), unit.len())), started, unit));
-            }
+            units.push((Reverse((highest, group.is_some(), unit.len())), started, unit));
         }
         units.sort_unstable();
         units.into_iter().map(|(.., unit)| unit).collect()

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::queues::amounts::{Amounts, GPU, RESOURCES, UNLIMITED};
+use crate::queues::reversals::Reversals;
 use crate::queues::shares::{Sibling, divide};
 
 /// Index of the cluster, which is the parent of the top queues.
@@ -91,6 +92,7 @@ pub struct Queue {
     pub share: Amounts,
     pub(super) parent: usize,
     pub(super) jobs: usize,
+    pub(super) reversals: Reversals,
     exists: bool,
     children: Vec<usize>,
     own_usage: Usage,
@@ -115,6 +117,10 @@ impl Queue {
     pub(super) fn saturation(&self, request: Amounts) -> i128 {
         let of = |at: usize| (self.usage.allocated().0[at] * 1_000_000).checked_div(self.share.0[at]);
         request.against(request).resources().map(|at| of(at).unwrap_or(i128::MAX)).max().unwrap_or(0)
+    }
+
+    pub(super) fn is_below_share(&self, request: Amounts) -> bool {
+        self.saturation(request) < 1_000_000
     }
 
     /// Whether the parent cannot provide the part of the quota that is in demand.

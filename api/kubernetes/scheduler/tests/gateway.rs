@@ -8,6 +8,8 @@ mod extender_server;
 mod extenders;
 #[path = "gateway/groups.rs"]
 mod groups;
+#[path = "gateway/queues.rs"]
+mod queues;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -47,6 +47,33 @@ fn a_preempted_gang_loses_its_work_and_starts_again() {
 }
 
 #[test]
+fn a_job_that_never_gets_its_gpus_back_waits_until_the_end() {
+    let run = replay(&[TWO_NODES, "arrival,gpus,pods,priority\n0,8,2,0\n60,1,1,5\n161,1,1,5"], "default", TIMELINE, 1);
+    assert_eq!((run.all.displaced, run.all.max_wait_seconds), (1, Some(100.0)));
+}
+
+#[test]
+fn packing_overrides_only_the_spread_that_pods_have_not_asked_for() {
+    let nodes_in_use = |constraints: serde_json::Value| {
+        let object = |kind: &str, name: usize, spec: &serde_json::Value| {
+            let metadata = json!({"name": name.to_string(), "labels": {"app": "a"}});
+            json!({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec}).to_string()
+        };
+        let container = json!({"resources": {"limits": {"nvidia.com/gpu": 1}}});
+        let spec = json!({"containers": [container], "topologySpreadConstraints": constraints});
+        let mut files: Vec<String> = (0..8).map(|name| object("Pod", name, &spec)).collect();
+        files.extend([TWO_NODES.into(), object("Service", 0, &json!({"selector": {"app": "a"}}))]);
+        replay(&Vec::from_iter(files.iter().map(String::as_str)), "packing", TIMELINE, 1).final_nodes
+    };
+    assert_eq!(nodes_in_use(json!([])), 1);
+    let own = json!({
+        "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": {"matchLabels": {"app": "a"}},
+    });
+    assert_eq!(nodes_in_use(json!([own])), 2);
+}
+
+#[test]
 fn a_queue_gets_its_guarantee_back() {
     let queue = |name: &str| {
         let share = |quota| json!({"quota": quota, "limit": -1, "overQuotaWeight": 1});
@@ -104,13 +131,17 @@ fn packing_fills_a_cluster_further_with_the_same_jobs() {
     let nodes = "node,count,gpus,cpu,memory\nlarge,16,8,96,384Gi\nsmall,12,2,104,512Gi";
     let jobs = "arrival,gpus,cpu,pods,gang\n0,1,12,50,no\n0,0.8,3,12,no\n0,0.47,8,16,no\n0,0.3,4,8,no\n0,0,24,12,no\n0,8,64,4,no";
     let fill = |profile, percent, seed| replay(&[nodes, jobs], profile, Method::Fill { percent, batch: 1 }, seed);
-    for seed in 0..2 {
+    // One run of the default profile can be lucky in its ties, so sums are compared.
+    let mut gained_percent = 0.0;
+    let mut gained_large = 0;
+    for seed in 0..6 {
         let [spread, packed] = ["default", "packing"].map(|profile| fill(profile, 130, seed));
         assert_eq!(spread.all.jobs, packed.all.jobs);
         assert!((124.0..=130.0).contains(&packed.curve.last().unwrap().at));
-        assert!(packed.final_allocated.gpu > spread.final_allocated.gpu);
-        assert!(packed.by_size["8 GPUs"].started > spread.by_size["8 GPUs"].started);
+        gained_percent += packed.final_allocated.gpu - spread.final_allocated.gpu;
+        gained_large += packed.by_size["8 GPUs"].started as i64 - spread.by_size["8 GPUs"].started as i64;
     }
+    assert!(gained_percent > 6.0 && gained_large >= 6, "{gained_percent} {gained_large}");
     assert!((24.0..=30.0).contains(&fill("packing", 30, 0).final_allocated.gpu), "a larger trace is thinned out");
     assert_ne!(fill("packing", 30, 0).curve, fill("packing", 30, 1).curve);
 }
@@ -144,6 +175,7 @@ fn files_are_read_as_people_save_them() {
     let plain = "arrival,duration,gpus,memory,gpu_model\n60,5400,0.5,16Gi,T4\n";
     for text in [
         "\u{feff}Jobs of May\r\n\r\nArrival;Duration;GPUs;Memory;GPU model;\r\n;;;;;\r\n1m;1:30:00;0,5;16 GiB;T4;\r\n",
+        "arrival,duration,gpus,memory,gpu_model,namespace,time_limit\n0-00:01:00,0.0625d,0.5,16Gi,T4,x,0",
         "gpus\tuser\tarrival\tduration\tmemory\tgpu_model\r# comment\r.5\tx\t1970-01-01 00:01\t1.5h\t16384Mi\t \"T4\"",
     ] {
         assert_eq!(read(text.as_bytes()), read(plain.as_bytes()), "{text}");
@@ -158,6 +190,9 @@ fn errors_name_the_line_and_the_remedy() {
         ("title\n\narrival,gpus\n\n\n0,1.5", "file: line 6, column gpus: \"1.5\" is neither"),
         ("arrival,gpu\n0,1", "line 1: unknown column \"gpu\"; rename it to gpus"),
         ("arrival,memory\n0,16", "line 2, column memory: \"16\" is not an amount of memory with a unit"),
+        ("arrival,memory\n0,1031000", "with a unit"),
+        ("arrival,gpu_count\n0,1", "rename it to gpus"),
+        ("arrival,mem\n0,1", "rename it to memory"),
         ("arrival;duration\n0;1.200", "is ambiguous"),
         ("arrival,duration\n0,NaN", "is not a time"),
         ("arrival,gpus\n0,1\n2026-01-01 00:00,1", "line 3, column arrival"),

@@ -457,8 +457,7 @@ impl Autoscalers {
         let spec = &autoscaler.spec;
         let current = scale.spec.replicas;
         let min = spec.min_replicas.unwrap_or(1);
-        let has_stopped = condition(&status.conditions, SCALED_TO_ZERO).is_some_and(|one| one.status == "True");
-        let may_restart = has_stopped && (min > 0 || has_outside_metric(autoscaler));
+        let may_restart = has_stopped(status) && (min > 0 || has_outside_metric(autoscaler));
         if current == 0 && !may_restart {
             let message = "scaling is disabled since the replica count of the target is zero";
             set_condition(status, "ScalingActive", false, "ScalingDisabled", message);
@@ -576,6 +575,11 @@ impl Autoscalers {
     }
 }
 
+/// Whether the autoscaler itself has scaled its workload to zero.
+fn has_stopped(status: &AutoscalerStatus) -> bool {
+    condition(&status.conditions, SCALED_TO_ZERO).is_some_and(|one| one.status == "True")
+}
+
 impl Controller for Autoscalers {
     const NAME: &'static str = "horizontal pod autoscaler";
 
@@ -584,7 +588,15 @@ impl Controller for Autoscalers {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let Some(autoscaler) = self.autoscalers.get(key) else { return Ok(None) };
+        let Some(mut autoscaler) = self.autoscalers.get(key) else { return Ok(None) };
+        if has_stopped(&autoscaler.status) {
+            // With a late cache, a workload that was started and then paused by its user would be started again.
+            let meta = &autoscaler.metadata;
+            autoscaler = match self.context.client.get(&AUTOSCALERS, &meta.namespace, &meta.name).await {
+                Err(error) if error.is_not_found() => return Ok(None),
+                found => Arc::new(found?),
+            };
+        }
         let mut status = autoscaler.status.clone();
         let features = self.context.features;
         status.observed_generation = autoscaler.metadata.generation.filter(|_| features.autoscaler_generation);

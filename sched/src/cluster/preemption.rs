@@ -5,6 +5,7 @@
 //! pod, most important first. The costs of all nodes are cached per class and priority, and only changed nodes are
 //! evaluated again. Classes with constraints on other pods are evaluated on all nodes each time.
 
+use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -348,10 +349,15 @@ impl Cluster {
         if units.is_empty() {
             return Err(vec![PreemptionObstacle::NoVictims]);
         }
-        units.iter().for_each(|unit| self.count_unit(pipeline, unit, -1));
+        // Members of a group on other nodes matter only for constraints between pods, and for volumes.
+        let mut counted = Cow::from(&units);
+        if pipeline.is_plain(class) && units.iter().any(|unit| unit.len() > 1) {
+            counted.to_mut().iter_mut().for_each(|unit| unit.retain(|id| self.placed(*id) == Some(node)));
+        }
+        counted.iter().for_each(|unit| self.count_unit(pipeline, unit, -1));
         if !self.would_fit(class, node, pipeline) {
             let still = self.rejections(pipeline, class, node).into_iter().map(PreemptionObstacle::Still).collect();
-            units.iter().for_each(|unit| self.count_unit(pipeline, unit, 1));
+            counted.iter().for_each(|unit| self.count_unit(pipeline, unit, 1));
             return Err(still);
         }
 
@@ -359,16 +365,16 @@ impl Cluster {
         let mut evicted: Vec<usize> = (0..units.len()).collect();
         evicted.sort_by_key(|at| violations[*at] == 0);
         evicted.retain(|at| {
-            self.count_unit(pipeline, &units[*at], 1);
+            self.count_unit(pipeline, &counted[*at], 1);
             let is_victim = !self.would_fit(class, node, pipeline);
             if is_victim {
-                self.count_unit(pipeline, &units[*at], -1);
+                self.count_unit(pipeline, &counted[*at], -1);
             }
             is_victim
         });
         evicted.sort_unstable();
         let victims: Vec<PodId> = evicted.iter().flat_map(|at| &units[*at]).copied().collect();
-        self.count_unit(pipeline, &victims, 1);
+        evicted.iter().for_each(|at| self.count_unit(pipeline, &counted[*at], 1));
 
         let cost = self.cost_of(&victims, evicted.iter().map(|at| violations[*at]).sum());
         Ok((cost.ok_or_else(Vec::new)?, victims))

@@ -106,12 +106,10 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         "lastTransitionTime": timestamp::format(SystemTime::now()),
     });
     let patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "conditions": [condition] } });
-    let patched: Result<IgnoredAny, ApiError> =
-        client.patch(&Gvr::PODS, &meta.namespace, &meta.name, "status", PatchKind::Strategic, &patch).await;
-    match patched {
+    match client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await {
         Err(error) if error.is_gone() => return Ok(()),
         Err(error) => return Err(error),
-        Ok(_) => {}
+        Ok(()) => {}
     }
     let options = json!({ "preconditions": { "uid": &*meta.uid } });
     match client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await {
@@ -143,7 +141,5 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
     if let Some(node) = &report.nominated {
         patch.status_mut().set_nominated_node_name(&**node);
     }
-    let patched: Result<IgnoredAny, ApiError> =
-        client.patch(&Gvr::PODS, &meta.namespace, &meta.name, "status", PatchKind::Strategic, &patch).await;
-    patched.map(|_| ())
+    client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await
 }

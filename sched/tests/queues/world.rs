@@ -64,6 +64,9 @@ impl World {
     /// Each rack has two nodes.
     pub fn new(nodes: i64, workers: usize, seed: u64) -> World {
         let mut world = World { cluster: Cluster::new(workers, seed).with_work_per_worker(0), ..World::default() };
+        if seed % 3 == 1 {
+            world.cluster.enable_packing(0, kelson_sched::PackingSettings::default());
+        }
         for at in 0..nodes {
             let labels = vec![("rack".into(), (at / 2).to_string().into())];
             let mut node = NodeSpec { name: at.to_string().into(), pods: 110, labels, ..NodeSpec::default() };

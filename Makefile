@@ -265,7 +265,6 @@ scheduler-integration: build ## Kubernetes' tests of the scheduler: make schedul
 	@bash .ci/kubernetes "$(PEERS)" kube-apiserver $(if $(REAL),kube-scheduler)
 	@tests/suites/scheduler_integration.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/scheduler" --peers "$(PEERS)" $(if $(REAL),--real "$(PEERS)") $(ARGS)
 
-scheduler-perf: PROFILE = dist
 scheduler-perf: compile ## scheduler_perf's workloads next to kube-scheduler: make scheduler-perf ARGS="--only Affinity"
 	@bash .ci/kubernetes "$(PEERS)" kube-scheduler
 	@tests/suites/scheduler_perf.py "$(PROGRAM)" "$(CACHE)/scheduler" --peers "$(PEERS)" $(ARGS)

@@ -16,7 +16,7 @@ export GOFLAGS ?= $(shell go env GOFLAGS 2>/dev/null) -gcflags=all=-dwarf=false 
 
 PREFIX ?= $(HOME)/.local
 PROFILE ?= release
-PROGRAM = $(CARGO_TARGET_DIR)/$(PROFILE:dev=debug)/kelson
+PROGRAM = $(CARGO_TARGET_DIR)/$(CARGO_BUILD_TARGET:%=%/)$(PROFILE:dev=debug)/kelson
 INSTALLED = $(DESTDIR)$(PREFIX)
 COMPLETIONS := share/bash-completion/completions share/zsh/site-functions share/fish/vendor_completions.d
 
@@ -25,6 +25,25 @@ COMPLETIONS := share/bash-completion/completions share/zsh/site-functions share/
 ROCKSDB := $(CACHE)/rocksdb
 export ROCKSDB_LIB_DIR = $(shell [ ! -e "$(ROCKSDB)/librocksdb.so" ] || echo "$(ROCKSDB)")
 export RUSTFLAGS := -Clink-arg=-Wl,-rpath,$(ROCKSDB)
+
+# With ARCH=arm64 another kind of machine compiles for arm64, and runs the result under qemu-user. Only the command line
+# sets it: shells often have a variable of this name.
+NATIVE := $(subst x86_64,amd64,$(subst aarch64,arm64,$(shell uname -m)))
+export ARCH := $(NATIVE)
+ifneq ($(ARCH),$(NATIVE))
+  ifneq ($(ARCH),arm64)
+    $(error ARCH is $(NATIVE) or arm64 on this machine, not $(ARCH))
+  endif
+  ifneq ($(filter-out compile files package package-node portability-test,$(or $(MAKECMDGOALS),run))$(PGO)$(CHECK),)
+    $(error ARCH=arm64 works with package, package-node and portability-test, and without PGO and CHECK)
+  endif
+  export CROSS_COMPILE := aarch64-linux-gnu-
+  export EMULATOR := qemu-aarch64 -cpu cortex-a72 -L /usr/aarch64-linux-gnu
+  export CARGO_BUILD_TARGET := aarch64-unknown-linux-gnu
+  export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER := $(CROSS_COMPILE)gcc
+  ROCKSDB_LIB_DIR =
+  SYSROOT := $(CACHE)/sysroot-arm64
+endif
 
 PEERS := $(CACHE)/peers
 KUBECTL := $(or $(shell command -v kubectl 2>/dev/null),$(PEERS)/kubectl)
@@ -62,7 +81,7 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 .PHONY: compile install files uninstall package
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
 # With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
-compile: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now
+compile portability-test: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now$(SYSROOT:%= --sysroot=%)
 compile: setup
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes 15 to 20 minutes on two cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
@@ -77,10 +96,10 @@ files:
 	@install -D -m 755 "$(PROGRAM)" "$(INSTALLED)/bin/kelson"
 	@[ ! -e "$(ROCKSDB_LIB_DIR)/librocksdb.so" ] || install -D -m 644 -t "$(INSTALLED)/lib/kelson" "$(ROCKSDB_LIB_DIR)/librocksdb.so"
 	@cd "$(INSTALLED)" && mkdir -p $(COMPLETIONS)
-	@cd "$(INSTALLED)" && bin/kelson completion bash >share/bash-completion/completions/kelson
-	@cd "$(INSTALLED)" && bin/kelson completion zsh >share/zsh/site-functions/_kelson
-	@cd "$(INSTALLED)" && bin/kelson completion fish >share/fish/vendor_completions.d/kelson.fish
-	@cd "$(INSTALLED)" && bin/kelson man share/man/man1
+	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson completion bash >share/bash-completion/completions/kelson
+	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson completion zsh >share/zsh/site-functions/_kelson
+	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson completion fish >share/fish/vendor_completions.d/kelson.fish
+	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson man share/man/man1
 
 uninstall:
 	@cd "$(INSTALLED)" && rm -rf bin/kelson lib/kelson share/man/man1/kelson.1 share/man/man1/kelson-*.1 \
@@ -89,12 +108,18 @@ uninstall:
 # RocksDB is compiled from its source and linked statically.
 package bench: ROCKSDB_LIB_DIR =
 package: PROFILE = dist
-package: compile ## a .deb, a .tar.gz and an OCI archive for machines like this one; CHECK=1 runs them in a bare Debian root
+package: compile ## a .deb, a .tar.gz and an OCI archive for machines like this one, or ARCH=arm64; CHECK=1 runs them in a bare Debian root
 	@bash .ci/package "$(PROGRAM)" "$(CARGO_TARGET_DIR)/package"
+
+.PHONY: portability-test
+portability-test: setup etcd-peers ## the quick tests of the store and the API server: make portability-test ARCH=arm64
+	@env $(patsubst %,-u KELSON_TEST_%,PEERS AXE KUBE_APISERVER) LD_LIBRARY_PATH="$(ROCKSDB_LIB_DIR)" \
+		CRATES="engine raft bolt etcd kube" bash .ci/test "$(CACHE)/nextest" quick $(ARGS)
 
 .PHONY: package-node
 package-node: ## the package with kubelet, kube-proxy and containerd; needs Go
-	@bash .ci/package-node "$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)" "$(PEERS)" "$(CARGO_TARGET_DIR)/package/node"
+	@bash .ci/package-node "$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)" "$(PEERS)$(if $(SYSROOT),/$(ARCH))" \
+		"$(CARGO_TARGET_DIR)/package/node"
 
 .PHONY: package-test envtest-controllers
 package-test: setup peers ## tutorials, ten clusters, action and image with the files of `make package`, or those in DIR
@@ -373,6 +398,7 @@ share-target:
 	@bash .ci/share-target "$(CARGO_TARGET_DIR)"
 
 setup: share-target
+	@$(if $(SYSROOT),bash .ci/setup-arm64 "$(SYSROOT)")
 	@bash .ci/setup "$(ROCKSDB)"
 
 peers:

@@ -117,7 +117,7 @@ portability-test: setup etcd-peers ## the quick tests of the store and the API s
 		CRATES="engine raft bolt etcd kube" bash .ci/test "$(CACHE)/nextest" quick $(ARGS)
 
 .PHONY: package-node
-package-node: ## the package with kubelet, kube-proxy and containerd; needs Go
+package-node: $(if $(SYSROOT),setup) ## the package with kubelet, kube-proxy and containerd; needs Go
 	@bash .ci/package-node "$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)" "$(PEERS)$(if $(SYSROOT),/$(ARCH))" \
 		"$(CARGO_TARGET_DIR)/package/node"
 

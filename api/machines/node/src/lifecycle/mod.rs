@@ -1,0 +1,8 @@
+//! What a node has on its machine outside of its folder, from a boot to a shutdown or a removal.
+
+pub mod leftovers;
+pub mod mounts;
+pub mod places;
+pub mod power_cut;
+pub mod shutdown;
+pub mod tree;

@@ -1,0 +1,69 @@
+//! Reads and deletes trees of files, without following links or entering mounts.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::mounts::MountTable;
+
+/// The entries of a folder; none if it cannot be read.
+pub fn entries(folder: &Path) -> Vec<PathBuf> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+/// The last part of a path; empty unless it is text.
+pub fn name(path: &Path) -> &str {
+    path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// Whether a path is a folder, and no link to one.
+pub fn is_folder(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|found| found.is_dir())
+}
+
+/// Deletes a file, a link or a folder, if it exists. Mounts at or below it stay with their data, and with the folders
+/// that lead to them.
+///
+/// # Errors
+/// Something else cannot be deleted.
+pub fn delete_unmounted(path: &Path) -> Result<()> {
+    let parent = path.parent().and_then(|parent| parent.canonicalize().ok());
+    let Some((parent, name)) = parent.zip(path.file_name()) else { return Ok(()) };
+    delete(&parent.join(name), &MountTable::read()?)
+}
+
+fn delete(path: &Path, mounts: &MountTable) -> Result<()> {
+    if mounts.has(path) {
+        tracing::warn!("{} is a mount, and stays with its data", path.display());
+        return Ok(());
+    }
+    if mounts.below(path).next().is_some() && is_folder(path) {
+        return entries(path).iter().try_for_each(|entry| delete(entry, mounts));
+    }
+    match if is_folder(path) { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        deleted => deleted.with_context(|| format!("cannot delete {}", path.display())),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_behind_a_mount_or_a_link_stays() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |path: &str| root.path().join(path);
+        for folder in ["own/pod/volume/data", "own/pod/scratch", "other/data"] {
+            fs::create_dir_all(at(folder)).unwrap();
+        }
+        std::os::unix::fs::symlink(at("other"), at("own/link")).unwrap();
+
+        let line = format!("2 1 0:2 / {} rw - nfs server rw", at("own/pod/volume").display());
+        delete(&at("own"), &MountTable::parse(line.as_bytes())).unwrap();
+        assert!(at("own/pod/volume/data").exists() && at("other/data").exists());
+        assert!(!at("own/pod/scratch").exists() && !at("own/link").exists());
+    }
+}

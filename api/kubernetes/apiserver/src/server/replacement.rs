@@ -41,6 +41,24 @@ impl Gateway {
         Ok(())
     }
 
+    /// Replaces the private key that signs tokens of service accounts, and the keys that verify them, all PEM. Tokens
+    /// of other keys are refused from the next request on. An external signer keeps its priority.
+    ///
+    /// # Errors
+    /// If a key cannot be read, or the API server has started without any.
+    pub fn replace_service_account_keys(&self, signing: &str, verifying: &[String]) -> Result<(), Error> {
+        let tokens = self.0.access.authenticator.service_accounts.as_ref();
+        let missing = || Error::Authentication("there are no service account keys: restart the API server".into());
+        tokens.ok_or_else(missing)?.replace_keys(signing, verifying)
+    }
+
+    /// The service accounts that were accepted with a token of another key than the signing one since the keys have
+    /// changed, each with the time since then. Only the latest 64 are kept.
+    pub fn users_of_other_service_account_keys(&self) -> Vec<(String, std::time::Duration)> {
+        let tokens = self.0.access.authenticator.service_accounts.as_ref();
+        tokens.map(|tokens| tokens.users_of_other_keys()).unwrap_or_default()
+    }
+
     /// Replaces the credentials for kubelets.
     ///
     /// # Errors

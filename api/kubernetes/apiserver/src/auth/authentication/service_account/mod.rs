@@ -9,11 +9,11 @@ mod legacy;
 mod validate;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kelson_common::tls::jws::{self, Base64Rules, CompactToken, JwsPrivateKey, JwsPublicKey};
 use kelson_generic::authentication::{ExternalSigner, VerifyingKey};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
@@ -30,6 +30,8 @@ pub use validate::service_account_groups;
 
 /// Tokens whose signature is known to be right. When so many are, the oldest knowledge is given up as a whole.
 const MAX_VERIFIED: usize = 4_096;
+/// Users of other keys than the signer's that are remembered. The one with the earliest use makes room.
+const MAX_NOTED_USERS: usize = 64;
 /// Longest token that is looked at, in bytes.
 const MAX_TOKEN: usize = 64 << 10;
 /// Time for which clients may keep keys that were read from files.
@@ -42,13 +44,21 @@ const WRONG_SIGNATURE: &str = "go-jose/go-jose: error in cryptographic primitive
 #[derive(Default)]
 pub struct ServiceAccountTokens {
     issuers: Vec<String>,
-    keys: Vec<VerifyingKey>,
-    signer: Option<Signer>,
-    verified: Mutex<FxHashMap<[u8; 32], Arc<VerifiedToken>>>,
+    own: RwLock<KeySet>,
     /// Takes the place of the keys and the signer.
     pub external: Option<Arc<ExternalSigner>>,
     /// Longest life of a new token; zero if there is no limit.
     pub max_life: Duration,
+}
+
+/// The keys of this server with all that follows from them, so that no verdict outlives its key.
+#[derive(Default)]
+struct KeySet {
+    keys: Vec<VerifyingKey>,
+    signer: Option<Signer>,
+    verified: Mutex<FxHashMap<[u8; 32], Arc<VerifiedToken>>>,
+    /// When each user was last accepted with a token of another key than the signer's.
+    users_of_other_keys: Mutex<FxHashMap<String, Instant>>,
 }
 
 /// A token whose signature is right.
@@ -57,6 +67,8 @@ struct VerifiedToken {
     claims: TokenClaims,
     /// The user while the claims are valid, unless a Secret holds the token.
     user: Arc<User>,
+    /// Whether this server signs with another key than that of the token.
+    has_other_key: bool,
 }
 
 struct Signer {
@@ -80,32 +92,28 @@ struct ParsedToken<'a> {
 }
 
 impl ParsedToken<'_> {
-    fn verify(self, keys: &[VerifyingKey]) -> Result<VerifiedToken, Refusal> {
+    fn verify(self, keys: &[VerifyingKey], signer: Option<&Signer>) -> Result<VerifiedToken, Refusal> {
         let ParsedToken { header, claims, compact } = self;
         let mut keys = keys.iter().filter(|key| header.kid.is_empty() || key.id == header.kid).peekable();
         if keys.peek().is_none() {
             return Err(Some("invalid signature, no keys found".into()));
         }
         let signs = |key: &VerifyingKey| key.key.algorithm() == header.alg && compact.is_signed_by(&key.key);
-        if !keys.any(signs) {
-            return Err(Some(WRONG_SIGNATURE.into()));
-        }
-        Ok(VerifiedToken { user: Arc::new(validate::user(&claims).authenticated()), claims })
+        let key = keys.find(|key| signs(key)).ok_or_else(|| Some(WRONG_SIGNATURE.into()))?;
+        let has_other_key = signer.is_some_and(|signer| signer.id != key.id);
+        Ok(VerifiedToken { user: Arc::new(validate::user(&claims).authenticated()), claims, has_other_key })
     }
 }
 
-impl ServiceAccountTokens {
-    /// `None` if there are no keys.
-    ///
-    /// # Errors
-    /// If a key cannot be read.
-    pub fn new(config: &AuthenticationConfig) -> Result<Option<ServiceAccountTokens>, Error> {
+impl KeySet {
+    /// Without `verifying` keys, the signing key verifies.
+    fn read(signing: Option<&str>, verifying: &[String]) -> Result<KeySet, Error> {
         let failed = |error: kelson_common::tls::TlsError| Error::Authentication(error.to_string());
         let mut keys = Vec::new();
-        for pem in &config.service_account_keys {
+        for pem in verifying {
             keys.extend(JwsPublicKey::read_all("--service-account-key-file", pem.as_bytes()).map_err(failed)?);
         }
-        let signer = match &config.signing_key {
+        let signer = match signing {
             Some(pem) => {
                 let what = "--service-account-signing-key-file";
                 let key = JwsPrivateKey::read(what, pem.as_bytes()).map_err(failed)?;
@@ -116,12 +124,54 @@ impl ServiceAccountTokens {
             }
             None => None,
         };
-        if keys.is_empty() {
-            return Ok(None);
-        }
         let keys =
             keys.into_iter().map(|key| VerifyingKey { id: key.fingerprint(), key, is_published: true }).collect();
-        Ok(Some(ServiceAccountTokens { keys, signer, ..ServiceAccountTokens::without_keys(config) }))
+        Ok(KeySet { keys, signer, ..KeySet::default() })
+    }
+
+    fn ids(&self) -> impl Iterator<Item = &String> {
+        self.signer.iter().map(|signer| &signer.id).chain(self.keys.iter().map(|key| &key.id))
+    }
+
+    fn note_other_key(&self, user: &str) {
+        let mut users = self.users_of_other_keys.lock();
+        users.insert(user.into(), Instant::now());
+        if users.len() > MAX_NOTED_USERS {
+            let earliest = users.values().min().copied();
+            users.retain(|_, used| Some(*used) != earliest);
+        }
+    }
+}
+
+impl ServiceAccountTokens {
+    /// `None` if there are no keys.
+    ///
+    /// # Errors
+    /// If a key cannot be read.
+    pub fn new(config: &AuthenticationConfig) -> Result<Option<ServiceAccountTokens>, Error> {
+        let own = KeySet::read(config.signing_key.as_deref(), &config.service_account_keys)?;
+        if own.keys.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(ServiceAccountTokens { own: RwLock::new(own), ..ServiceAccountTokens::without_keys(config) }))
+    }
+
+    /// Signs and verifies with other keys from now on.
+    ///
+    /// # Errors
+    /// If a key cannot be read.
+    pub fn replace_keys(&self, signing: &str, verifying: &[String]) -> Result<(), Error> {
+        let next = KeySet::read(Some(signing), verifying)?;
+        let mut own = self.own.write();
+        if !own.ids().eq(next.ids()) {
+            *own = next;
+        }
+        Ok(())
+    }
+
+    /// Who was accepted with a token of another key than the signer's, and how long ago.
+    pub fn users_of_other_keys(&self) -> Vec<(String, Duration)> {
+        self.own.read().users_of_other_keys.lock().iter().map(|(user, used)| (user.clone(), used.elapsed())).collect()
     }
 
     /// Uses the external signer at a socket.
@@ -150,14 +200,16 @@ impl ServiceAccountTokens {
 
     /// The documents of OpenID discovery; `None` if the issuer is no HTTPS address.
     pub fn discovery(&self, config: &AuthenticationConfig) -> Option<Discovery> {
-        let Some(external) = &self.external else { return Discovery::new(config, &self.keys, KEY_CACHE_TIME) };
+        let Some(external) = &self.external else {
+            return Discovery::new(config, &self.own.read().keys, KEY_CACHE_TIME);
+        };
         let fetched = external.keys();
         Discovery::new(config, &fetched.keys, fetched.refresh_at.saturating_duration_since(tokio::time::Instant::now()))
     }
 
     /// Whether new tokens can be signed.
     pub fn can_sign(&self) -> bool {
-        (self.signer.is_some() || self.external.is_some()) && !self.issuers.is_empty()
+        (self.own.read().signer.is_some() || self.external.is_some()) && !self.issuers.is_empty()
     }
 
     /// Has a token signed; the issuer is filled in.
@@ -172,7 +224,8 @@ impl ServiceAccountTokens {
 
     /// Signs a token with the key of this server.
     fn sign(&self, mut claims: TokenClaims) -> Result<String, String> {
-        let signer = self.signer.as_ref().ok_or("there is no signing key")?;
+        let own = self.own.read();
+        let signer = own.signer.as_ref().ok_or("there is no signing key")?;
         claims.iss = self.issuers.first().cloned().unwrap_or_default();
         let header = serde_json::json!({"alg": signer.key.public().algorithm(), "kid": signer.id});
         let claims = serde_json::to_string(&claims).map_err(|error| error.to_string())?;
@@ -196,7 +249,7 @@ impl ServiceAccountTokens {
             Some(external) => {
                 let parsed = self.parse(token)?;
                 let fetched = Box::pin(external.keys_for(&parsed.header.kid)).await;
-                Arc::new(parsed.verify(&fetched.keys)?)
+                Arc::new(parsed.verify(&fetched.keys, None)?)
             }
             None => self.verified(token)?,
         };
@@ -217,6 +270,9 @@ impl ServiceAccountTokens {
             validate::validate(cluster, claims, now).await?;
             verified.user.clone()
         };
+        if verified.has_other_key {
+            self.own.read().note_other_key(&user.name);
+        }
         Ok((user, shared))
     }
 
@@ -225,11 +281,12 @@ impl ServiceAccountTokens {
             return Err(None);
         }
         let hash: [u8; 32] = Sha256::digest(token).into();
-        if let Some(known) = self.verified.lock().get(&hash) {
+        let own = self.own.read();
+        if let Some(known) = own.verified.lock().get(&hash) {
             return Ok(known.clone());
         }
-        let known = Arc::new(self.parse(token)?.verify(&self.keys)?);
-        let mut verified = self.verified.lock();
+        let known = Arc::new(self.parse(token)?.verify(&own.keys, own.signer.as_ref())?);
+        let mut verified = own.verified.lock();
         if verified.len() >= MAX_VERIFIED {
             verified.clear();
         }

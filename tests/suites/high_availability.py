@@ -6,12 +6,10 @@ another writes to the web application. No acknowledged write may be lost, and ne
 """
 
 import argparse
-import base64
 import contextlib
-import ctypes
+import functools
 import http.client
 import http.server
-import itertools
 import json
 import os
 import re
@@ -23,156 +21,19 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
 
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
-from machines import NETWORKS, Lab, Machine, Service
-from web_application import SETTLE_SECONDS, Kubectl
+from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from machines import NETWORKS, Machine
+from web_application import SETTLE_SECONDS
 
-SERVER = "/var/lib/kelson/server"
-NODE = "/var/lib/kelson/node"
-LIFETIME_SECONDS = 120
 MAX_OUTAGE_SECONDS = 5
 # Acknowledged writes for which a fault lasts.
 WRITES_DURING_FAULT = 20
-CLONE_NEWNET = 0x40000000
-
-
-class Writer:
-    """Begins a write at each interval, unless `most_open` earlier ones have not ended."""
-
-    def __init__(self, name: str, write: Callable[[str], bool], interval: float, most_open: int) -> None:
-        self.name, self.write, self.interval = name, write, interval
-        self.places = threading.Semaphore(most_open)
-        self.acknowledged: list[tuple[float, str]] = []
-
-    @contextlib.contextmanager
-    def running(self) -> Iterator[None]:
-        stop = threading.Event()
-
-        def attempt(word: str) -> None:
-            if self.write(word):
-                self.acknowledged.append((time.monotonic(), word))
-            self.places.release()
-
-        def begin_all() -> None:
-            for number in itertools.count():
-                if self.places.acquire(blocking=False):
-                    threading.Thread(target=attempt, args=[f"word-{number}"], daemon=True).start()
-                if stop.wait(self.interval):
-                    return
-
-        threading.Thread(target=begin_all, daemon=True).start()
-        try:
-            yield
-        finally:
-            stop.set()
-
-    def wait_for(self, writes: int) -> None:
-        wanted = len(self.acknowledged) + writes
-        poll(lambda: len(self.acknowledged) >= wanted, f"{writes} writes to the {self.name}", SETTLE_SECONDS)
-
-    def longest_outage(self, since: float) -> float:
-        times = sorted(at for at, _ in self.acknowledged)
-        return max(later - earlier for earlier, later in itertools.pairwise(times) if later >= since)
-
-    def words(self) -> set[str]:
-        return {word for _, word in self.acknowledged}
-
-
-class Cluster:
-    def __init__(self, options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
-        self.options, self.scratch = options, Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.kelson: Path = options.previous or options.kelson
-        lab = Lab(stack, options.results)
-        self.servers = [
-            lab.machine("server-1", "east"),
-            lab.machine("server-2", "east"),
-            lab.machine("server-3", "west"),
-        ]
-        self.workers = [lab.machine("worker-1", "east"), lab.machine("worker-2", "west")]
-        self.image = web_application.pack_image(self.kelson, options.etcd, self.scratch)
-        self.url = f"https://{self.servers[0].address}:6443"
-        self.services: dict[str, Service] = {}
-        self.tokens: dict[str, str] = {}
-
-    def start(self, machine: Machine) -> Service:
-        command: list[str | Path] = [self.kelson]
-        programs = f"--program-dir={self.options.programs}"
-        if machine in self.workers:
-            command += ["node", "join", self.url, f"--token={self.tokens['node']}", programs, f"--image={self.image}"]
-        else:
-            command += ["server", f"--certificate-lifetime={LIFETIME_SECONDS}s"]
-            has_node = self.servers.index(machine) < self.options.server_nodes
-            command += [programs, "--taint=dedicated=server:NoSchedule"] if has_node else ["--no-node"]
-            if machine is not self.servers[0]:
-                command += [f"--join={self.url}", f"--token={self.tokens['server']}"]
-        self.services[machine.name] = machine.start(*command)
-        return self.services[machine.name]
-
-    def admin(self, *arguments: str) -> str:
-        return self.servers[0].run(self.kelson, "server", *arguments).strip()
-
-    def found(self) -> None:
-        """Starts all machines, and gives the test an account whose token outlives certificates."""
-        first, kubeconfig = self.servers[0], self.scratch / "kubeconfig"
-        self.start(first).wait_until_ready()
-        self.tokens["server"] = self.admin("token")
-        self.tokens["node"] = first.run(self.kelson, "node", "token", f"--kubeconfig={SERVER}/admin.kubeconfig").strip()
-        shutil.copy(first.path(f"{SERVER}/admin.kubeconfig"), kubeconfig)
-        self.authority = shutil.copy(first.path(f"{SERVER}/pki/ca.crt"), self.scratch)
-        self.tls = ssl.create_default_context(cafile=self.authority)
-        self.kubectl = Kubectl(self.options.kubectl, kubeconfig, self.url)
-        self.kubectl("create", "serviceaccount", "test")
-        self.kubectl(
-            "create", "clusterrolebinding", "test", "--clusterrole=cluster-admin", "--serviceaccount=default:test"
-        )
-        self.tokens["test"] = self.kubectl("create", "token", "test", "--duration=24h").strip()
-        self.kubectl("config", "set-credentials", "test", f"--token={self.tokens['test']}")
-        self.kubectl("config", "set-context", "--current", "--user=test")
-        for service in list(map(self.start, self.servers[1:] + self.workers)):
-            service.wait_until_ready()
-        self.settle()
-
-    def status(self) -> Any:
-        result = self.servers[0].attempt(self.kelson, "server", "list", "--output=json")
-        return json.loads(result.stdout)["servers"] if result.returncode == 0 else []
-
-    def settle(self) -> None:
-        """Waits until all servers and nodes are ready."""
-        poll(lambda: [server["ready"] for server in self.status()] == [True] * 3, "three servers", SETTLE_SECONDS)
-        names = [machine.name for machine in self.nodes()]
-        ready = '--output=jsonpath={.items[*].status.conditions[?(@.type=="Ready")].status}'
-        self.kubectl.until(" ".join(["True"] * len(names)), "get", "nodes", *names, ready)
-
-    def nodes(self) -> list[Machine]:
-        return self.servers[: self.options.server_nodes] + self.workers
-
-    def leader(self) -> Machine:
-        return self.servers[[server["role"] for server in self.status()].index("leader")]
-
-    def write_secret(self, word: str) -> bool:
-        """Calls the API as the programs of the first worker do. The calling thread stays in that worker's network."""
-        with Path(f"/proc/{self.workers[0].first_process}/ns/net").open() as namespace:
-            if ctypes.CDLL(None).setns(namespace.fileno(), CLONE_NEWNET) != 0:
-                raise OSError("setns has failed")
-        connection = http.client.HTTPSConnection("127.0.0.1", 6444, timeout=15, context=self.tls)
-        secret = {"metadata": {"name": word, "labels": {"written": "yes"}}, "stringData": {"word": word}}
-        headers = {"Authorization": f"Bearer {self.tokens['test']}", "Content-Type": "application/json"}
-        try:
-            connection.request("POST", "/api/v1/namespaces/default/secrets", json.dumps(secret), headers)
-            return connection.getresponse().status == http.HTTPStatus.CREATED
-        except (OSError, http.client.HTTPException):
-            return False
-        finally:
-            connection.close()
-
-    def containers(self) -> list[str]:
-        pods = self.kubectl.get("pods")["items"]
-        return [status["containerID"] for pod in pods for status in pod["status"]["containerStatuses"]]
+# By their names for `--without`.
+FEATURES: dict[str, Feature] = {}
 
 
 def joins_with_a_full_disk_and_a_skewed_clock(cluster: Cluster, _: Writer) -> None:
@@ -274,7 +135,7 @@ def a_rotation_of_the_encryption_key(cluster: Cluster, _: Writer) -> None:
     cluster.start(cluster.servers[0]).wait_until_ready()
 
 
-STEPS = [
+STEPS: list[Step] = [
     joins_with_a_full_disk_and_a_skewed_clock,
     the_loss_of_each_server,
     a_partition_of_the_leader,
@@ -285,47 +146,59 @@ STEPS = [
 ]
 
 
-def check_data(cluster: Cluster, api: Writer, web: Writer) -> None:
-    """Checks that all acknowledged writes are there, and that kubelets and the policy work."""
-    secrets, words = api.words(), web.words()
-    stored = cluster.kubectl.get("secrets", "--selector=written")["items"]
-    lost = secrets - {base64.b64decode(secret["data"]["word"]).decode() for secret in stored}
-    assert not lost, f"lost Secrets: {lost}"
-    address = cluster.workers[0].address
-    poll(lambda: words <= (web_application.words(address) or set()), "all words in the database", 60)
+def check_data(cluster: Cluster, writers: list[Writer]) -> None:
+    """Checks that all acknowledged writes are there, and that kubelets, the policy and the features work."""
+    for writer in writers:
+        writer.check_stored()
+    for feature in cluster.features:
+        feature.check(cluster)
     poll(lambda: web_application.is_forbidden_client_blocked(cluster.kubectl), "the policy", SETTLE_SECONDS)
     cluster.kubectl.until("etcd", "logs", "database-0")
+
+
+def run_step(step: Step, cluster: Cluster, writers: list[Writer]) -> bool:
+    """Returns whether no outage was too long. The first writer is that of the API."""
+    api = writers[0]
+    containers = cluster.containers()
+    started = time.monotonic()
+    step(cluster, api)
+    cluster.settle()
+    check_data(cluster, writers)
+    for writer in writers:
+        writer.wait_for(2)
+    assert step in MOVING_STEPS or cluster.containers() == containers, "a container has started again"
+
+    outages = {writer.name: writer.longest_outage(started) for writer in writers}
+    is_short = (outages[api.name] if step in MOVING_STEPS else max(outages.values())) <= MAX_OUTAGE_SECONDS
+    shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in outages.items())
+    title = f"{step.__name__.replace('_', ' ')} ({time.monotonic() - started:.0f} s)"
+    print(f"{'ok  ' if is_short else 'FAIL'} {title}; longest time between two writes: {shown}", flush=True)
+    return is_short
 
 
 def run(cluster: Cluster) -> bool:
     """Returns whether no outage was too long."""
     cluster.found()
     web_application.deploy(cluster.kubectl, web_node="worker-1", database_node="worker-2")
-    containers, address = cluster.containers(), cluster.workers[1].address
-    api = Writer("API", cluster.write_secret, interval=0.5, most_open=12)
-    web = Writer("application", lambda word: web_application.put(address, word), interval=1, most_open=2)
-    passed = True
-    with api.running(), web.running():
-        api.wait_for(2)
-        web.wait_for(2)
-        for step in STEPS:
-            if not re.search(cluster.options.only, step.__name__):
-                continue
-            started = time.monotonic()
-            step(cluster, api)
-            cluster.settle()
-            check_data(cluster, api, web)
-            api.wait_for(2)
-            web.wait_for(2)
-            assert cluster.containers() == containers, "a container has started again"
-            outages = {writer.name: writer.longest_outage(started) for writer in (api, web)}
-            is_short = max(outages.values()) <= MAX_OUTAGE_SECONDS
-            passed &= is_short
-            shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in outages.items())
-            title = f"{step.__name__.replace('_', ' ')} ({time.monotonic() - started:.0f} s)"
-            print(f"{'ok  ' if is_short else 'FAIL'} {title}; longest time between two writes: {shown}", flush=True)
-    print(f"acknowledged and found: {len(api.words())} Secrets, {len(web.words())} words")
-    return passed
+    put = functools.partial(web_application.put, cluster.workers[1].address)
+    words = functools.partial(web_application.words, cluster.workers[0].address)
+    writers = [
+        Writer("API", cluster.write_secret, interval=0.5, most_open=12, stored=cluster.stored_secrets),
+        Writer("application", put, interval=1, most_open=2, stored=words),
+    ]
+    steps = list(STEPS)
+    for feature in cluster.features:
+        writers += feature.deploy(cluster)
+        steps += feature.steps()
+
+    with contextlib.ExitStack() as stack:
+        for writer in writers:
+            stack.enter_context(writer.running())
+            writer.wait_for(2)
+        passed = [run_step(step, cluster, writers) for step in steps if re.search(cluster.options.only, step.__name__)]
+    check_data(cluster, writers)
+    print("acknowledged and found:", ", ".join(f"{writer.name} {len(writer.words())}" for writer in writers))
+    return all(passed)
 
 
 def main() -> None:
@@ -342,6 +215,9 @@ def main() -> None:
     parser.add_argument("--packages", type=path, nargs="+", help="Debian packages that replace kelson and programs")
     parser.add_argument("--server-nodes", type=int, choices=range(4), default=3, help="servers that also run a node")
     parser.add_argument("--only", default="", help="a pattern for the names of the steps to run")
+    parser.add_argument("--without", action="append", default=[], choices=FEATURES, help="a feature to leave out")
+    for feature in FEATURES.values():
+        feature.add_arguments(parser)
     options = parser.parse_args()
     options.etcd = options.etcd or options.programs / "etcd"
     if os.geteuid() != 0:
@@ -360,7 +236,7 @@ def main() -> None:
             # No registry can be reached, so the nodes pack the image of CoreDNS.
             shutil.copy(options.programs / "coredns", programs)
             options.kelson, options.programs = root / "usr/bin/kelson", programs
-        cluster = Cluster(options, stack)
+        cluster = Cluster(options, stack, [FEATURES[name] for name in FEATURES if name not in options.without])
         try:
             passed = run(cluster)
         except (AssertionError, TimeoutError):

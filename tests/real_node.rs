@@ -108,7 +108,8 @@ impl Machine {
         let data = folder.path().join("data").display().to_string();
         // The machine reaches Services only if it has a route for their addresses, as machines with a network have.
         let setup = format!(
-            "ip link set lo up && ip address add {ADDRESS}/32 dev lo && ip route add default dev lo && exec \"$@\""
+            "ip link set lo up && ip address add {ADDRESS}/32 dev lo && ip route add default dev lo && \
+             for folder in /run /var/lib /var/log; do mount -t tmpfs tmpfs $folder || exit; done && exec \"$@\""
         );
         let mut command = Command::new("unshare");
         command.args(["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", &setup, "sh"]);

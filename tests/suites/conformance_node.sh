@@ -56,6 +56,8 @@ case ${NODE_STAGE:-groups} in
   files)
     mount -t overlay -o "lowerdir=$folder/etc:/etc" overlay /etc
     for target in /run /var/lib /var/log; do mount -t tmpfs tmpfs "$target"; done
+    # containerd and the kubelet make folders there, and a node that leaves removes them.
+    for target in /opt/containerd /usr/libexec/kubernetes; do mount --mkdir -t tmpfs tmpfs "$target"; done
     mkdir -p "$folder/$name" /var/lib/kelson/node/log
     mount --bind "$folder/$name" /var/lib/kelson/node/log
     hide_kernel_settings

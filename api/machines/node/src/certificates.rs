@@ -10,11 +10,12 @@ use kelson_common::tls::{Verifier, common_name};
 use kelson_wire::kube::Kubeconfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 
 use crate::discovery::ClusterInfo;
 use crate::files::NodeLayout;
+use crate::lifecycle::tree;
 
 /// How far the clock of the signer may be ahead.
 const SKEW: Duration = Duration::from_secs(60);
@@ -129,6 +130,30 @@ impl KubeletCertificates {
         Ok(())
     }
 
+    /// Goes back to the newest complete certificate. The kubelet does not sync a new one, so a power cut can tear it.
+    ///
+    /// # Errors
+    /// A link cannot be changed.
+    pub fn recover(&self) -> std::io::Result<()> {
+        let is_complete = |file: &Path| {
+            let pem = std::fs::read(file).unwrap_or_default();
+            CertificateDer::from_pem_slice(&pem).is_ok() && PrivateKeyDer::from_pem_slice(&pem).is_ok()
+        };
+        for kind in [CLIENT, SERVING] {
+            let link = self.current(kind);
+            if !link.is_symlink() || is_complete(&link) {
+                continue;
+            }
+            tracing::warn!("{} is incomplete, as after a power cut, and is replaced", link.display());
+            std::fs::remove_file(&link)?;
+            let files = tree::entries(&self.folder).into_iter();
+            if let Some(earlier) = files.filter(|file| tree::name(file).starts_with(kind) && is_complete(file)).max() {
+                std::os::unix::fs::symlink(earlier, link)?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes the files of earlier certificates, which the kubelet keeps for ever. Their names sort by time.
     pub fn prune(&self) {
         for kind in [CLIENT, SERVING] {
@@ -136,8 +161,9 @@ impl KubeletCertificates {
             for entry in std::fs::read_dir(&self.folder).into_iter().flatten().flatten() {
                 let name = entry.file_name();
                 if name.to_string_lossy().starts_with(kind) && Some(name.as_os_str()) < target.file_name() {
-                    // The next call tries again.
-                    let _ = std::fs::remove_file(entry.path());
+                    // The current one must be on the disk first. After a failure the next call tries again.
+                    let synced = std::fs::File::open(self.current(kind)).and_then(|file| file.sync_all());
+                    let _ = synced.and_then(|()| std::fs::remove_file(entry.path()));
                 }
             }
         }
@@ -216,6 +242,21 @@ mod tests {
         own.prune();
         assert!(own.are_current(&switched));
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 4, "two files and their links");
+    }
+
+    #[test]
+    fn a_torn_certificate_gives_way_to_the_one_before_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let own = KubeletCertificates { folder: folder.path().into(), user: "system:node:a".into() };
+        let issuer = authority("ca");
+        issue(&own, CLIENT, &issuer, 3000);
+        for quarters in 0..=4 {
+            issue(&own, CLIENT, &issuer, 3001);
+            let pem = std::fs::read(own.client()).unwrap();
+            std::fs::write(own.client(), &pem[..pem.len() * quarters / 4]).unwrap();
+            own.recover().unwrap();
+            assert_eq!(own.client().read_link().unwrap().ends_with("kubelet-client-3000.pem"), quarters < 4);
+        }
     }
 
     #[test]

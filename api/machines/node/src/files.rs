@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::image::PAUSE;
+use crate::lifecycle::places::Places;
 use crate::machine::NodeMachine;
 
 /// Bridge to which the pods of this machine are connected.
@@ -24,6 +25,13 @@ const RANGES: &str =
     "[{{range $at, $range := .PodCIDRRanges}}{{if $at}}, {{end}}[{\"subnet\": \"{{$range}}\"}]{{end}}]";
 const PROXY_TOKEN: &str = "kube-proxy.token";
 
+/// Makes containerd write a pulled image to the disk before it records it. A power cut would leave empty files in it.
+pub const DURABLE_IMAGES: &str = "
+[plugins.'io.containerd.cri.v1.images']
+image_pull_with_sync_fs = true
+use_local_image_pull = true
+";
+
 /// Paths in the node's folder.
 #[derive(Clone, Debug)]
 pub struct NodeLayout {
@@ -33,6 +41,11 @@ pub struct NodeLayout {
 impl NodeLayout {
     fn text(&self, path: &str) -> String {
         self.folder.join(path).display().to_string()
+    }
+
+    /// Whether the folder has the files of a node, also of one that has never started its programs.
+    pub fn has_files(&self) -> bool {
+        self.config("certificates").is_dir() && [PROXY_TOKEN, "kubelet.json", "node-password"].iter().any(|name| self.config(name).exists())
     }
 
     /// Socket of containerd.
@@ -62,7 +75,7 @@ impl NodeLayout {
 
     /// Creates the folders, for their owner alone.
     pub(crate) fn create(&self) -> Result<()> {
-        for folder in ["config/certificates", "log", "run"].map(|folder| self.folder.join(folder)) {
+        for folder in ["config/certificates", "log"].map(|folder| self.folder.join(folder)) {
             let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
             created.with_context(|| format!("cannot use {}", folder.display()))?;
         }
@@ -190,7 +203,7 @@ pub fn kubelet(layout: &NodeLayout, machine: &NodeMachine, settings: &NodeSettin
         "enforceNodeAllocatable": [],
         "failCgroupV1": false,
         "failSwapOn": false,
-        "podLogsDir": layout.text("log/pods"),
+        "podLogsDir": Places::of(&layout.folder).pod_logs.path().display().to_string(),
         "registerWithTaints": taints,
         "resolvConf": resolver,
         "rotateCertificates": true,
@@ -273,7 +286,7 @@ runtime_type = 'io.containerd.runc.v2'
 SystemdCgroup = {has_systemd}
 ",
         root = path("containerd"),
-        state = path("run/containerd"),
+        state = quoted(&Places::of(&layout.folder).run.path().join("containerd").display().to_string()),
         socket = quoted(&layout.socket()),
         pause = quoted(PAUSE),
         restrict_oom_score = !machine.can_lower_oom_score,

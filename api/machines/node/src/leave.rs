@@ -9,7 +9,11 @@ use crate::daemon::Daemon;
 use crate::files::NodeLayout;
 use crate::programs::NodePrograms;
 use crate::runtime::ContainerRuntime;
-use crate::{mounts, network, policy};
+use crate::{network, policy};
+use crate::lifecycle::mounts::{self, MountTable};
+use crate::lifecycle::places::Places;
+use crate::lifecycle::tree::{delete_unmounted, entries};
+use crate::lifecycle::{leftovers, power_cut, shutdown};
 
 /// What a node creates in its folder beside the volumes. `config` is the last, so that `leave` can be repeated.
 const OWN_ENTRIES: [&str; 8] =
@@ -32,21 +36,79 @@ pub(crate) fn check_unused(layout: &NodeLayout) -> Result<()> {
 /// # Errors
 /// The node still runs, or containers or mounts remain. The folder then stays.
 pub async fn leave(programs: &NodePrograms, folder: &Path) -> Result<()> {
+    uninstall(Ok(programs.clone()), folder, true).await
+}
+
+/// [`leave`] that can delete the local volumes in the folder, too. It needs `programs` only while the node has
+/// containers or a network.
+///
+/// # Errors
+/// As [`leave`].
+pub async fn uninstall(programs: Result<NodePrograms>, folder: &Path, keeps_volumes: bool) -> Result<()> {
     let layout = NodeLayout { folder: folder.to_path_buf() };
-    ensure!(layout.config("containerd.toml").exists(), "{} is not the folder of a node", folder.display());
-    let _held = layout.lock()?;
-    let runtime = ContainerRuntime::new(programs, &layout);
-    let mut tasks = Tasks::default();
-    tasks.start("containerd", Daemon::containerd(programs, &layout).run(tasks.token()));
-    let ended = async {
-        runtime.started().await?;
-        runtime.end_containers().await
-    };
-    let ended = ended.await;
-    tasks.stop().await?;
-    ended?;
-    remove_traces(programs, folder).await?;
+    let _held = open(&layout)?;
+    let places = Places::of(folder);
+    match programs {
+        Ok(programs) => end_pods(&programs, &layout, false).await?,
+        Err(error) if places.has_containers()? || power_cut::has_bridge()? => return Err(error),
+        Err(_) => unmount(folder)?,
+    }
+
+    places.release()?;
+    leftovers::remove_shared_folders();
+    if !keeps_volumes {
+        delete_unmounted(&layout.volumes())?;
+    }
     delete(&layout).with_context(|| format!("cannot delete {}", folder.display()))
+}
+
+/// Ends the pods of a stopped node with their preStop hooks, and removes their links, rules and mounts. The node's next
+/// start brings them back.
+///
+/// # Errors
+/// The node still runs, or containers or mounts remain.
+pub async fn stop(programs: &NodePrograms, folder: &Path) -> Result<()> {
+    let layout = NodeLayout { folder: folder.to_path_buf() };
+    let _held = open(&layout)?;
+    end_pods(programs, &layout, true).await
+}
+
+fn open(layout: &NodeLayout) -> Result<std::fs::File> {
+    ensure!(layout.has_files(), "{} is not the folder of a node", layout.folder.display());
+    let held = layout.lock()?;
+    Places::of(&layout.folder).resume()?;
+    Ok(held)
+}
+
+async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
+    let places = Places::of(&layout.folder);
+    if places.has_containers()? {
+        let mut tasks = Tasks::default();
+        tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
+        let ended = end_containers(programs, layout, is_graceful).await;
+        if let Err(error) = tasks.stop().await.map_err(anyhow::Error::from).and(ended) {
+            tracing::warn!("the containers are killed without containerd: {error:#}");
+        }
+    }
+    leftovers::end_processes(layout).await?;
+
+    if leftovers::remove_control_groups().await {
+        remove_traces(programs, &layout.folder).await?;
+        power_cut::network_results().iter().try_for_each(|file| delete_unmounted(file))?;
+    } else {
+        tracing::warn!("pods of another node run on this machine, so links, rules and control groups stay");
+        unmount(&layout.folder)?;
+    }
+    entries(places.run.path()).iter().try_for_each(|path| delete_unmounted(path))
+}
+
+async fn end_containers(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
+    let runtime = ContainerRuntime::new(programs, layout);
+    runtime.started().await?;
+    if is_graceful {
+        shutdown::stop_pods(programs, layout, &[]).await?;
+    }
+    runtime.end_containers().await
 }
 
 /// Ends the containers of a node whose containerd runs. Its files stay.
@@ -63,20 +125,27 @@ async fn remove_traces(programs: &NodePrograms, folder: &Path) -> Result<()> {
     if let Err(error) = policy::remove(programs).await {
         tracing::warn!("the rules of NetworkPolicies may remain: {error:#}");
     }
-    mounts::unmount_entries(folder, &OWN_ENTRIES)
+    unmount(folder)
+}
+
+fn unmount(folder: &Path) -> Result<()> {
+    Places::of(folder).unmount()?;
+    let root = folder.join("containerd");
+    if root.is_symlink() { Ok(()) } else { mounts::unmount_below(&root) }
 }
 
 /// Deletes only what a node creates: `--data-dir` may be a folder with other data, or the root of a file system.
-fn delete(layout: &NodeLayout) -> std::io::Result<()> {
-    for path in OWN_ENTRIES.map(|name| layout.folder.join(name)) {
-        match if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) } {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+fn delete(layout: &NodeLayout) -> Result<()> {
+    let folder = layout.folder.canonicalize()?;
+    for path in OWN_ENTRIES.map(|name| folder.join(name)) {
+        if MountTable::read()?.has(&path) {
+            mounts::unmount(&path)?;
         }
+        delete_unmounted(&path)?;
     }
     // Both calls fail for a folder that is not empty.
     let _ = std::fs::remove_dir(layout.volumes());
-    if std::fs::remove_dir(&layout.folder).is_err() {
+    if std::fs::remove_dir(&layout.folder).is_err() && !entries(&layout.folder).is_empty() {
         tracing::warn!("{} stays, with the data of local volumes and any other files", layout.folder.display());
     }
     Ok(())

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::BoxFuture;
+use kelson_common::file::update_private;
 use kelson_common::tasks::Tasks;
 use kelson_wire::kube::Kubeconfig;
 use tokio::net::TcpListener;
@@ -19,6 +20,8 @@ use crate::discovery::{ClusterInfo, SERVER_NAME};
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::files::{self, NodeLayout, NodeSettings};
 use crate::follower::Follower;
+use crate::lifecycle::places::Places;
+use crate::lifecycle::{power_cut, shutdown};
 use crate::machine::NodeMachine;
 use crate::membership::{self, Enrolment, Membership};
 use crate::overrides::ProgramOverrides;
@@ -136,6 +139,11 @@ impl RealNode {
                 }
             }
             layout.write_proxy_token(&proxy_token)?;
+            let places = Places::of(&layout.folder);
+            // A temporary node leaves nothing outside of its folder.
+            if self.ends_containers { places.resume()? } else { places.adopt()? }
+            power_cut::recover(layout)?;
+            certificates.recover()?;
             let follower = follower.map(|(follower, listener)| {
                 start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
                 follower
@@ -143,6 +151,9 @@ impl RealNode {
             let ended =
                 stop.run_until_cancelled(self.serve(&overrides, follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
             let stopped = tasks.session.stop().await.map_err(Into::into);
+            if stop.is_cancelled() && shutdown::has_begun(&self.machine).await {
+                shutdown::stop_node(&self.programs, layout, &self.machine.name).await;
+            }
             let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
             let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
             ended.and(stopped).and(cleaned).and(rest.map_err(Into::into))
@@ -267,7 +278,8 @@ impl RealNode {
             PodNetwork::Vxlan => Some(network::pod_mtu(programs, self.machine.address).await),
             _ => None,
         };
-        layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
+        let config = files::containerd(layout, &self.machine, &programs.network, network);
+        layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
         layout.write("network.template", &files::network(layout, mtu, has_ipv6))?;
         files::refresh_network(layout, None, None)?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
@@ -281,7 +293,7 @@ impl RealNode {
         let runtime = ContainerRuntime::new(&self.programs, &self.layout);
         runtime.started().await?;
         let packed = self.layout.folder.join("pause.tar");
-        std::fs::write(&packed, image::pause()?)?;
+        update_private(&packed, image::pause()?)?;
         runtime.import(&packed).await?;
         for archive in &self.images {
             runtime.import(archive).await.with_context(|| archive.display().to_string())?;
@@ -295,6 +307,16 @@ impl RealNode {
             runtime.import(&packed).await?;
             std::fs::remove_file(packed)?;
         }
+        if self.is_permanent() {
+            let images = std::fs::File::open(self.layout.folder.join("containerd"))?;
+            tokio::task::spawn_blocking(move || rustix::fs::syncfs(images)).await??;
+        }
         Ok(())
+    }
+
+    /// Whether the node's images must outlast a power cut. The nodes of tests and of `kelson dev` do not manage their
+    /// disk, and do not wait for it.
+    fn is_permanent(&self) -> bool {
+        self.settings.frees_disk
     }
 }

@@ -18,6 +18,7 @@ use crate::daemon::{Daemon, last_error};
 use crate::discovery::ClusterInfo;
 use crate::features::PodNetwork;
 use crate::files::{self, NodeLayout, NodeSettings};
+use crate::lifecycle::places::Places;
 use crate::machine::NodeMachine;
 use crate::objects::{EXTERNAL_ADDRESS, NodeView, REAL_LABEL, VOLUME_DIR, VXLAN_PORT};
 use crate::overrides::ProgramOverrides;
@@ -205,7 +206,7 @@ impl Session<'_> {
             ("bootstrap-kubeconfig", path(&self.layout.config("bootstrap.kubeconfig"))),
             ("kubeconfig", path(&self.layout.kubelet_credentials())),
             ("cert-dir", path(&self.layout.config("certificates"))),
-            ("root-dir", path(&self.layout.folder.join("kubelet"))),
+            ("root-dir", path(Places::of(&self.layout.folder).kubelet.path())),
             ("hostname-override", self.machine.name.clone()),
             ("node-ip", format!("{}{second_address}", self.machine.address)),
             ("node-labels", labels.join(",")),

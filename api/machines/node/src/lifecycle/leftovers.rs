@@ -1,6 +1,7 @@
 //! The processes and control groups of a node's containers, found without containerd: it may no longer start.
 
 use std::fs;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,14 +9,20 @@ use anyhow::{Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
+use super::mounts::MountTable;
 use super::places::Places;
 use super::tree::{delete_unmounted, entries, is_folder, name};
 use crate::files::NodeLayout;
 
+/// Longest times until killed processes have ended, and until they have left their control groups.
 const END: Duration = Duration::from_secs(30);
+const EXIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Where every containerd of a machine has the state of runc and the sockets of shims.
 const SHARED_STATE: &str = "/run/containerd";
+const SHARED_FOLDERS: [&str; 5] = [SHARED_STATE, "/run/nri", "/opt/containerd", "/usr/libexec/kubernetes", "/var/lib/cni"];
+/// Beginnings of the names of programs that use these folders.
+const OTHER_PROGRAMS: [&str; 4] = ["containerd", "crio", "k3s", "kubelet"];
 const GROUPS: &str = "/sys/fs/cgroup";
 const SLICE: &str = "kubepods.slice";
 /// Characters of a container's ID.
@@ -55,8 +62,8 @@ pub async fn end_processes(layout: &NodeLayout) -> Result<()> {
     ids.iter().try_for_each(|id| delete_unmounted(&Path::new(SHARED_STATE).join("runc/k8s.io").join(id)))
 }
 
-/// Removes the control groups of pods, unless one has a process: that is of another kubelet.
-pub async fn remove_control_groups() {
+/// Removes the control groups of pods. Returns `false` if they stay, because they have processes of another node.
+pub async fn remove_control_groups() -> bool {
     let hierarchies = entries(Path::new(GROUPS)).into_iter().filter(|path| is_folder(path));
     let is_unified = Path::new(GROUPS).join("cgroup.controllers").exists();
     let roots: Vec<PathBuf> = if is_unified { vec![GROUPS.into()] } else { hierarchies.collect() };
@@ -68,17 +75,47 @@ pub async fn remove_control_groups() {
             groups.push(group);
         }
     }
-    if groups.iter().any(|group| fs::read(group.join("cgroup.procs")).is_ok_and(|listed| !listed.is_empty())) {
-        return tracing::warn!("the control groups of pods have other processes, and stay");
+    let has_processes = |group: &PathBuf| {
+        let listed = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+        listed.lines().any(|id| fs::read(format!("/proc/{id}/cmdline")).is_ok_and(|command| !command.is_empty()))
+    };
+    if groups.iter().any(has_processes) {
+        return false;
     }
 
     if groups.iter().any(|group| name(group) == SLICE) {
         // systemd would make the groups again.
         let _ = tokio::process::Command::new("systemctl").args(["stop", SLICE]).output().await;
     }
-    for group in groups.iter().rev().filter(|group| group.exists()) {
-        if let Err(error) = fs::remove_dir(group) {
-            tracing::warn!("the control group {} stays: {error}", group.display());
+    // A killed process leaves its group a moment after its command line is gone.
+    let deadline = Instant::now() + EXIT;
+    for group in groups.iter().rev() {
+        while fs::remove_dir(group).is_err() && group.exists() {
+            if Instant::now() > deadline {
+                tracing::warn!("the control group {} stays until the next boot", group.display());
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
         }
+    }
+    true
+}
+
+/// Removes the empty folders and the sockets that every containerd and kubelet makes, unless another one runs.
+pub fn remove_shared_folders() {
+    let mut programs = entries(Path::new("/proc")).into_iter().flat_map(|process| process.join("exe").read_link());
+    if !programs.any(|program| OTHER_PROGRAMS.iter().any(|other| name(&program).starts_with(other))) {
+        let Ok(mounts) = MountTable::read() else { return };
+        SHARED_FOLDERS.iter().for_each(|folder| remove_if_empty(Path::new(folder), &mounts));
+    }
+}
+
+fn remove_if_empty(path: &Path, mounts: &MountTable) {
+    // Whatever has content stays.
+    if is_folder(path) && !mounts.has(path) {
+        entries(path).iter().for_each(|entry| remove_if_empty(entry, mounts));
+        let _ = fs::remove_dir(path);
+    } else if path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket()) {
+        let _ = fs::remove_file(path);
     }
 }

@@ -4,5 +4,6 @@ pub mod leftovers;
 pub mod mounts;
 pub mod places;
 pub mod power_cut;
+mod pre_stop;
 pub mod shutdown;
 pub mod tree;

@@ -11,7 +11,7 @@ use super::tree::{delete_unmounted, entries, name};
 use crate::files::{BRIDGE, NETWORK, NodeLayout};
 
 /// Where the runtime keeps what the network plugins have answered for each pod.
-pub const NETWORK_RESULTS: &str = "/var/lib/cni/results";
+const NETWORK_RESULTS: &str = "/var/lib/cni/results";
 
 /// The files in [`NETWORK_RESULTS`] that are of Kelson's network.
 pub fn network_results() -> Vec<PathBuf> {
@@ -36,13 +36,17 @@ pub fn recover(layout: &NodeLayout) -> Result<()> {
     }
 
     // No pod has an address without the bridge. The plugin frees only those of pods that the runtime still knows.
-    let links = std::fs::read_to_string("/proc/self/net/dev")?;
-    let has_bridge = links.lines().any(|line| line.trim_start().split(':').next() == Some(BRIDGE));
-    if !has_bridge && !places.has_containers()? {
+    if !has_bridge()? && !places.has_containers()? {
         let files = entries(&layout.folder.join("addresses").join(NETWORK));
         files.iter().filter(|file| name(file).parse::<IpAddr>().is_ok()).try_for_each(std::fs::remove_file)?;
     }
     Ok(())
+}
+
+/// Whether a pod has had a network since the boot.
+pub fn has_bridge() -> Result<bool> {
+    let links = std::fs::read_to_string("/proc/self/net/dev")?;
+    Ok(links.lines().any(|line| line.trim_start().split(':').next() == Some(BRIDGE)))
 }
 
 fn is_torn(file: &Path) -> bool {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kelson_managed::pool::RealVm;
 use kelson_managed::test_cluster::Ipv6Ranges;
-use kelson_node::{ProgramOverrides, RealNode};
+use kelson_node::{KUBELET_ROOT, ProgramOverrides, RealNode};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -62,7 +62,7 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
     node.settings.kubelet.insert("kubeReserved".into(), reserved(vm));
     node.settings.kubelet.insert("providerID".into(), vm.provider_id.clone().into());
     node.settings.kubelet.extend(kubelet_config(settings));
-    Ok((node, disks::serve(vm, settings.profile.world_writable_volumes, &Path::new(NODE_FOLDER).join("kubelet"))?))
+    Ok((node, disks::serve(vm, settings.profile.world_writable_volumes, Path::new(KUBELET_ROOT))?))
 }
 
 /// The user's fields of the kubelet's configuration. A gate of the pool has priority over that of the cluster.

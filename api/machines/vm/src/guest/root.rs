@@ -99,6 +99,10 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     for folder in ["/tmp", "/var/log/containers", "/root"] {
         std::fs::create_dir_all(root.at(folder))?;
     }
+    // The export of logs reads the node's folder from outside, and follows no link.
+    let pod_logs = root.at(NODE_FOLDER).join("log/pods");
+    std::fs::create_dir_all(&pod_logs)?;
+    bind(&pod_logs, &root.at("/var/log/pods"), false)?;
     symlink("../run", root.at("/var/run"))?;
     let program_folders = share_programs(&root, &settings.image.program_folders)?;
     let mut archives = Vec::new();

@@ -1,0 +1,204 @@
+//! Ends the pods of a machine that shuts down, after its kubelet has stopped.
+//!
+//! The kubelet's own graceful shutdown needs logind, and marks each pod as failed, so that a pod without a controller
+//! is lost. This one ends only the containers, in the same order. After the boot they follow their restart policy.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use anyhow::Result;
+use futures_util::future::join_all;
+use kelson_objects::core::Pod;
+use kelson_wire::kube::{Gvr, Kubeconfig, PatchKind, timestamp};
+use prost::Message;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use super::pre_stop::{self, Container};
+use crate::credentials;
+use crate::files::NodeLayout;
+use crate::machine::NodeMachine;
+use crate::programs::NodePrograms;
+use crate::runtime::cri::RuntimeEndpoint;
+
+/// Longest grace periods of ordinary pods, and of the critical ones after them. The units' `TimeoutStopSec` is longer.
+const ORDINARY_PERIOD: Duration = Duration::from_secs(60);
+const CRITICAL_PERIOD: Duration = Duration::from_secs(15);
+/// Time between SIGTERM and SIGKILL when a hook has used up the grace period, as in the kubelet.
+const LEAST_PERIOD: Duration = Duration::from_secs(2);
+/// The priority of `system-cluster-critical`.
+const CRITICAL_PRIORITY: i64 = 2_000_000_000;
+/// Longest wait for the API server, which may have shut down first, and for the runtime.
+const API_TIMEOUT: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// `CONTAINER_RUNNING` of the CRI.
+const RUNNING: i32 = 1;
+
+#[derive(Message)]
+struct ContainerList {
+    #[prost(message, repeated, tag = "1")]
+    items: Vec<Container>,
+}
+
+#[derive(Message)]
+struct StopRequest {
+    #[prost(string, tag = "1")]
+    id: String,
+    #[prost(uint64, tag = "2")]
+    seconds: u64,
+}
+
+#[derive(Deserialize)]
+struct PodList {
+    items: Vec<Pod>,
+}
+
+/// Whether systemd stops the whole machine, and not only this service.
+pub async fn has_begun(machine: &NodeMachine) -> bool {
+    let mut command = tokio::process::Command::new("systemctl");
+    command.arg("is-system-running").kill_on_drop(true);
+    machine.has_systemd
+        && matches!(timeout(CALL_TIMEOUT, command.output()).await, Ok(Ok(output)) if output.stdout == b"stopping\n")
+}
+
+/// Marks the Node as not ready, so that Services turn to other pods, and ends its pods.
+pub async fn stop_node(programs: &NodePrograms, layout: &NodeLayout, name: &str) {
+    tracing::info!("the machine shuts down, and its pods end");
+    let announced = timeout(API_TIMEOUT, announce(layout, name)).await.unwrap_or_else(|late| Err(late.into()));
+    let pods = announced.inspect_err(|error| tracing::warn!("the cluster does not learn of the shutdown: {error:#}"));
+    if let Err(error) = stop_pods(programs, layout, &pods.unwrap_or_default()).await {
+        tracing::warn!("the pods end without their hooks: {error:#}");
+    }
+}
+
+/// Returns the pods of the node.
+async fn announce(layout: &NodeLayout, name: &str) -> Result<Vec<Pod>> {
+    let client = credentials::client(&Kubeconfig::load(&layout.kubelet_credentials())?)?;
+    let condition = json!({
+        "type": "Ready",
+        "status": "False",
+        "reason": "KubeletNotReady",
+        "message": "node is shutting down",
+        "lastTransitionTime": timestamp::format(SystemTime::now()),
+    });
+    let patch = json!({"status": {"conditions": [condition]}});
+    client.patch_status(&Gvr::NODES, "", name, PatchKind::Strategic, &patch).await?;
+    let selector = format!("spec.nodeName={name}");
+    Ok(client.get_path::<PodList>("/api/v1/pods", &[("fieldSelector", &selector)]).await?.items)
+}
+
+/// Ends all running containers. Of a pod that `known` lacks, the sidecars end with the other containers, and it counts
+/// as critical if it is in `kube-system`.
+///
+/// # Errors
+/// The runtime does not list its containers.
+pub async fn stop_pods(programs: &NodePrograms, layout: &NodeLayout, known: &[Pod]) -> Result<()> {
+    let runtime = programs.endpoint.clone().unwrap_or_else(|| RuntimeEndpoint { socket: layout.socket() });
+    let containers = list(&runtime).await?;
+    let pods = plan(&containers, known);
+    for is_critical in [false, true] {
+        let group = pods.iter().filter(|pod| pod.is_critical == is_critical);
+        join_all(group.map(|pod| stop_pod(&runtime, pod)).collect::<Vec<_>>()).await;
+    }
+    // This ends the last processes, which would keep volumes busy, and frees the addresses.
+    let sandboxes = runtime.sandboxes().await?;
+    let stops = sandboxes.iter().map(|sandbox| runtime.call::<()>("StopPodSandbox", sandbox, CALL_TIMEOUT));
+    join_all(stops.collect::<Vec<_>>()).await;
+    Ok(())
+}
+
+/// A containerd that has just started refuses calls until it has found its containers.
+async fn list(runtime: &RuntimeEndpoint) -> Result<Vec<Container>> {
+    let deadline = Instant::now() + CALL_TIMEOUT;
+    loop {
+        match runtime.call::<ContainerList>("ListContainers", &(), CALL_TIMEOUT).await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(Duration::from_millis(200)).await,
+            listed => return Ok(listed?.items),
+        }
+    }
+}
+
+/// How one pod ends.
+#[derive(Default)]
+struct PodStop<'a> {
+    is_critical: bool,
+    period: Duration,
+    /// Empty if it is unknown.
+    address: &'a str,
+    /// Containers by their turn: first the main ones, and then each sidecar in the reverse order of their start.
+    turns: BTreeMap<Option<usize>, Vec<&'a Container>>,
+}
+
+fn plan<'a>(containers: &'a [Container], known: &'a [Pod]) -> Vec<PodStop<'a>> {
+    let mut stops = BTreeMap::<&str, PodStop>::new();
+    for container in containers.iter().filter(|container| container.state == RUNNING) {
+        let pod = known.iter().find(|pod| pod.metadata().uid() == container.get("pod.uid"));
+        let stop = stops.entry(&container.sandbox).or_default();
+        stop.address = pod.map_or("", |pod| pod.status().pod_ip());
+        stop.is_critical = match pod {
+            Some(pod) => pod.spec().priority() >= Some(CRITICAL_PRIORITY),
+            None => container.get("pod.namespace") == "kube-system",
+        };
+        let limit = if stop.is_critical { CRITICAL_PERIOD } else { ORDINARY_PERIOD };
+        stop.period = container.get("pod.terminationGracePeriod").parse().map_or(limit, Duration::from_secs).min(limit);
+
+        let early: Vec<&str> = pod.iter().flat_map(|pod| pod.spec().init_containers()).map(|one| one.name()).collect();
+        let turn = early.iter().rev().position(|name| *name == container.get("container.name"));
+        stop.turns.entry(turn).or_default().push(container);
+    }
+    stops.into_values().collect()
+}
+
+async fn stop_pod(runtime: &RuntimeEndpoint, pod: &PodStop<'_>) {
+    let deadline = Instant::now() + pod.period;
+    for turn in pod.turns.values() {
+        let stops = turn.iter().map(|container| stop_container(runtime, container, pod.address, deadline));
+        join_all(stops.collect::<Vec<_>>()).await;
+    }
+}
+
+async fn stop_container(runtime: &RuntimeEndpoint, container: &Container, address: &str, deadline: Instant) {
+    let name = ["pod.namespace", "pod.name", "container.name"].map(|key| container.get(key)).join("/");
+    if Instant::now() < deadline {
+        let hook = timeout_at(deadline, pre_stop::run(runtime, container, address, ORDINARY_PERIOD)).await;
+        if let Err(error) = hook.unwrap_or_else(|late| Err(late.into())) {
+            tracing::warn!("the preStop hook of {name} has failed: {error:#}");
+        }
+    }
+
+    let left = deadline.saturating_duration_since(Instant::now()).max(LEAST_PERIOD);
+    let request = StopRequest { id: container.id.clone(), seconds: left.as_secs_f64().round() as u64 };
+    if let Err(error) = runtime.call::<()>("StopContainer", &request, left + CALL_TIMEOUT).await {
+        tracing::warn!("{name} does not end: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn container(pod: &str, name: &str, period: &str) -> Container {
+        let labels = [
+            ("pod.uid", pod),
+            ("pod.namespace", "kube-system"),
+            ("container.name", name),
+            ("pod.terminationGracePeriod", period),
+        ];
+        let labels = labels.map(|(key, value)| (format!("io.kubernetes.{key}"), value.into())).into();
+        Container { id: name.into(), sandbox: pod.into(), state: RUNNING, labels, ..Container::default() }
+    }
+
+    #[test]
+    fn sidecars_and_critical_pods_end_last_within_the_limits() {
+        let spec = json!({"priority": 0, "initContainers": [{"name": "first"}, {"name": "second"}]});
+        let known = [Pod::from(json!({"metadata": {"uid": "a"}, "spec": spec}))];
+        let mut containers = Vec::from(["first", "main", "second"].map(|name| container("a", name, "3600")));
+        containers.extend([container("b", "dns", "5"), Container { state: 2, ..container("c", "ended", "5") }]);
+
+        let stops = plan(&containers, &known);
+        let periods = Vec::from_iter(stops.iter().map(|stop| (stop.is_critical, stop.period.as_secs())));
+        assert_eq!(periods, [(false, 60), (true, 5)]);
+        assert_eq!(Vec::from_iter(stops[0].turns.values().map(|turn| &turn[0].id)), ["main", "second", "first"]);
+    }
+}

@@ -146,6 +146,18 @@ class Lab:
         return self.stack.enter_context(self._running(name, network, f"{NETWORKS[network]}.{10 + self.count}"))
 
     @contextlib.contextmanager
+    def booted(self, name: str, network: str, address: str, disk: Path) -> Iterator[Machine]:
+        """Runs a machine whose /var/lib and /var/log are in `disk`. The end of the context cuts its power."""
+        # The kernel removes the link of the last boot only some time later.
+        subprocess.run(["ip", "link", "delete", name], capture_output=True, check=False)
+        with self._running(name, network, address) as machine:
+            machine.run("umount", "/var/lib/kelson/node/log")
+            for folder in ("lib", "log"):
+                (disk / folder).mkdir(parents=True, exist_ok=True)
+                machine.run("mount", "--bind", "--make-private", "--make-shared", disk / folder, f"/var/{folder}")
+            yield machine
+
+    @contextlib.contextmanager
     def _running(self, name: str, network: str, address: str) -> Iterator[Machine]:
         with control_groups(name) as groups:
             command = [str(SUITES / "conformance_node.sh"), name, address, network, f"{NETWORKS[network]}.1"]

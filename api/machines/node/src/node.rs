@@ -151,7 +151,7 @@ impl RealNode {
             let ended =
                 stop.run_until_cancelled(self.serve(&overrides, follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
             let stopped = tasks.session.stop().await.map_err(Into::into);
-            if stop.is_cancelled() && shutdown::has_begun(&self.machine).await {
+            if stop.is_cancelled() && shutdown::has_begun().await {
                 shutdown::stop_node(&self.programs, layout, &self.machine.name).await;
             }
             let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };

@@ -50,14 +50,22 @@ pub async fn relocate(node: &Node, options: &ServerOptions, record: &mut MemberR
     options.data_dir.save_member(record)
 }
 
+/// Refuses a new address while the recorded one is in use. Two members with one ID would have two votes, so this comes
+/// before the store is opened.
+pub async fn check_not_copied(options: &ServerOptions, record: &MemberRecord) -> Result<()> {
+    let address = options.peer_address();
+    // On this machine the listener is this process, or a program that has got the earlier port.
+    let is_elsewhere = |earlier: &SocketAddr| earlier.ip() != address.ip() && UdpSocket::bind((earlier.ip(), 0)).is_err();
+    if let Some(earlier) = record.peer_address().filter(is_elsewhere) {
+        let answers = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(earlier)).await, Ok(Ok(_)));
+        ensure!(!answers, "a server still answers at {earlier}, and this one may be a copy of its disk: stop that server, or \
+             delete store/ and member.json here and use --join");
+    }
+    Ok(())
+}
+
 async fn move_among_others(node: &Node, options: &ServerOptions, record: &mut MemberRecord) -> Result<()> {
     let address = options.peer_address();
-    let is_this_process =
-        |earlier: &SocketAddr| earlier.port() == address.port() && UdpSocket::bind((earlier.ip(), 0)).is_ok();
-    if let Some(earlier) = record.peer_address().filter(|earlier| !is_this_process(earlier)) {
-        let answers = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(earlier)).await, Ok(Ok(_)));
-        ensure!(!answers, "a server still answers at {earlier}, and this one may be a copy of its disk");
-    }
     let is_back = record.peer_address() == Some(address);
     record.is_moving = true;
     options.data_dir.save_member(record)?;

@@ -176,6 +176,7 @@ async fn run_member(
     on_ready: &mut impl FnMut(&RunningServer, &mut Tasks),
 ) -> Result<()> {
     options.data_dir.check_store(record)?;
+    relocation::check_not_copied(options, record).await?;
     let keys = Arc::new(options.data_dir.keys()?);
     keys.settings.check_ranges(&options.named_settings())?;
     let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));

@@ -4,7 +4,7 @@
 //! is lost. This one ends only the containers, in the same order. After the boot they follow their restart policy.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::join_all;
@@ -18,7 +18,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::pre_stop::{self, Container};
 use crate::credentials;
 use crate::files::NodeLayout;
-use crate::machine::NodeMachine;
 use crate::programs::NodePrograms;
 use crate::runtime::cri::RuntimeEndpoint;
 
@@ -55,11 +54,10 @@ struct PodList {
 }
 
 /// Whether systemd stops the whole machine, and not only this service.
-pub async fn has_begun(machine: &NodeMachine) -> bool {
+pub async fn has_begun() -> bool {
     let mut command = tokio::process::Command::new("systemctl");
     command.arg("is-system-running").kill_on_drop(true);
-    machine.has_systemd
-        && matches!(timeout(CALL_TIMEOUT, command.output()).await, Ok(Ok(output)) if output.stdout == b"stopping\n")
+    matches!(timeout(CALL_TIMEOUT, command.output()).await, Ok(Ok(output)) if output.stdout == b"stopping\n")
 }
 
 /// Marks the Node as not ready, so that Services turn to other pods, and ends its pods.
@@ -80,7 +78,7 @@ async fn announce(layout: &NodeLayout, name: &str) -> Result<Vec<Pod>> {
         "status": "False",
         "reason": "KubeletNotReady",
         "message": "node is shutting down",
-        "lastTransitionTime": timestamp::format(SystemTime::now()),
+        "lastTransitionTime": timestamp::now(),
     });
     let patch = json!({"status": {"conditions": [condition]}});
     client.patch_status(&Gvr::NODES, "", name, PatchKind::Strategic, &patch).await?;

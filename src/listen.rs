@@ -1,8 +1,9 @@
 //! Listening sockets, with errors that name the flag to change.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result};
+use kelson_node::addresses::{IpFamily, default_source};
 use tokio::net::{TcpListener, TcpSocket};
 
 /// Connections that may wait to be accepted; the system lowers it to `net.core.somaxconn`. Each further client, as when
@@ -38,17 +39,22 @@ pub fn reachable(ip: IpAddr) -> IpAddr {
 /// Like [`reachable`], but prefers the source address of the default route. The first address of a node can be one of
 /// its pod network, which stays when the node's program ends.
 pub fn routed(ip: IpAddr) -> IpAddr {
-    ip.is_unspecified().then(default_source).flatten().unwrap_or_else(|| reachable(ip))
+    ip.is_unspecified().then(|| default_source(IpFamily::V4)).flatten().unwrap_or_else(|| reachable(ip))
 }
 
-/// The source address of the default route, if the machine has one.
-pub fn default_source() -> Option<IpAddr> {
-    /// An address for documentation, which has no route of its own.
-    const ELSEWHERE: (Ipv4Addr, u16) = (Ipv4Addr::new(198, 51, 100, 254), 9);
-    // Connecting a UDP socket selects a route and sends nothing.
-    let source =
-        UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).and_then(|udp| udp.connect(ELSEWHERE).and(udp.local_addr()));
-    source.ok().map(|address| address.ip()).filter(|source| !source.is_loopback() && !source.is_unspecified())
+/// The address of a server or a worker in `family`. Without a family it is IPv4, unless the machine has only IPv6.
+/// It is 127.0.0.1 if the machine has none.
+pub fn machine_address(family: Option<IpFamily>) -> IpAddr {
+    let ipv4 = routed(Ipv4Addr::UNSPECIFIED.into());
+    if family.map_or(ipv4.is_loopback(), |family| family == IpFamily::V6) {
+        return default_source(IpFamily::V6).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    }
+    ipv4
+}
+
+/// Whether the machine has a default route in the family of `address`.
+pub fn has_route_like(address: Option<IpAddr>) -> bool {
+    address.map(IpFamily::of).and_then(default_source).is_some()
 }
 
 /// The machine's own addresses in the kernel's table of routes: each is on the line before `/32 host LOCAL`.

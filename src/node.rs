@@ -33,8 +33,8 @@ pub enum NodeCommand {
     /// Print the manifests of CoreDNS, for `kubectl apply -f -`.
     Dns {
         /// Address of the DNS Service.
-        #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS)]
-        cluster_dns: Ipv4Addr,
+        #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS.into())]
+        cluster_dns: IpAddr,
     },
     /// Pack static programs into an image archive, without a registry or build tool.
     Image(ImageOptions),
@@ -79,9 +79,6 @@ pub struct JoinOptions {
     /// Name of the node [default: that of the last start, or the machine's host name].
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Address of the node [default: that of the last start, or of the default route].
-    #[arg(long, value_name = "IP")]
-    node_ip: Option<IpAddr>,
     #[command(flatten)]
     worker: WorkerOptions,
 }
@@ -89,6 +86,9 @@ pub struct JoinOptions {
 /// The flags of a node that `kelson node join` and `kelson server` have in common.
 #[derive(Args, Clone)]
 pub struct WorkerOptions {
+    /// Address of the node, or one of each IP family [default: that of the last start, or of the default route].
+    #[arg(long, value_name = "IP", value_delimiter = ',')]
+    pub node_ip: Vec<IpAddr>,
     /// Further folders with programs and network plugins, searched first.
     #[arg(long, value_name = "DIR")]
     program_dir: Vec<PathBuf>,
@@ -102,8 +102,8 @@ pub struct WorkerOptions {
     #[arg(long, value_name = "FILE")]
     image: Vec<PathBuf>,
     /// Address of the cluster's DNS Service. The default gives way to that of `kelson server`.
-    #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS)]
-    cluster_dns: Ipv4Addr,
+    #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS.into())]
+    cluster_dns: IpAddr,
     /// YAML file with fields that replace those of the kubelet's configuration, such as maxPods.
     #[arg(long, value_name = "FILE")]
     kubelet_config: Option<PathBuf>,
@@ -112,7 +112,7 @@ pub struct WorkerOptions {
     volume_dir: Option<PathBuf>,
     /// Public address that leads to this machine, for LoadBalancers and for nodes beyond a NAT.
     #[arg(long, value_name = "IP")]
-    external_ip: Option<Ipv4Addr>,
+    external_ip: Option<IpAddr>,
     /// UDP port of the pod network. Nodes behind the same NAT need different ones.
     #[arg(long, value_name = "PORT", default_value_t = NodeSettings::VXLAN_PORT)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..65_535))]
@@ -130,18 +130,19 @@ impl WorkerOptions {
     /// Names what the machine lacks, with remedies.
     pub fn worker(self, name: Option<&str>, address: IpAddr, folder: PathBuf) -> Result<Worker> {
         let programs = NodePrograms::find(&self.program_dir)?;
-        let settings = NodeSettings {
+        let mut settings = NodeSettings {
             labels: self.label,
             taints: self.taint,
             kubelet: self.kubelet_config.as_deref().map(kubelet_fields).transpose()?.unwrap_or_default(),
             volume_dir: self.volume_dir.as_deref().map(absolute).transpose()?,
-            external_address: self.external_ip,
             vxlan_port: self.vxlan_port,
             balancer_port: self.balancer_port,
-            ..NodeSettings::new(self.cluster_dns)
+            ..NodeSettings::new(dns::DEFAULT_ADDRESS)
         };
+        settings.set_cluster_dns(self.cluster_dns);
+        let machine = NodeMachine::new(name, address)?.with_addresses(&self.node_ip, self.external_ip)?;
         let layout = NodeLayout { folder: absolute(&folder)? };
-        Worker::new(programs, NodeMachine::new(name, address)?, layout, settings, self.image)
+        Worker::new(programs, machine, layout, settings, self.image)
     }
 }
 
@@ -180,7 +181,7 @@ pub async fn run(command: NodeCommand) -> Result<()> {
             kelson_node::leave(&programs, &absolute(&options.data_dir)?).await
         }
         NodeCommand::Dns { cluster_dns } => {
-            print!("{}", dns::manifests(cluster_dns));
+            print!("{}", dns::manifests_at(cluster_dns, None));
             Ok(())
         }
         NodeCommand::Image(options) => write_image(options),
@@ -205,7 +206,8 @@ async fn token(options: TokenOptions) -> Result<()> {
 
 async fn join(options: JoinOptions) -> Result<()> {
     let stop = shutdown::token()?;
-    let JoinOptions { cluster, token, token_file, data_dir, name, node_ip, worker } = options;
+    let JoinOptions { cluster, token, token_file, data_dir, name, worker } = options;
+    let node_ip = worker.node_ip.first().copied();
     let logs = absolute(&data_dir)?.join("log");
     let chosen = stop.run_until_cancelled(NodeIdentity::choose(&data_dir, name, node_ip)).await;
     let Some(identity) = chosen else { return Ok(()) };

@@ -1,9 +1,10 @@
 //! The name and the address that a worker keeps from one start to the next, where no flag gives others.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 use std::path::Path;
 
 use kelson_common::file::update_private;
+use kelson_node::addresses::IpFamily;
 use kelson_server::wait_for_address;
 use serde::{Deserialize, Serialize};
 
@@ -27,12 +28,12 @@ impl NodeIdentity {
         let recorded: Option<NodeIdentity> = serde_json::from_slice(&text).ok();
 
         let awaited = recorded.as_ref().map(|recorded| recorded.address).filter(|_| address.is_none());
-        let kept = wait_for_address(awaited, "--node-ip", || listen::default_source().is_some()).await;
+        let kept = wait_for_address(awaited, "--node-ip", || listen::has_route_like(awaited)).await;
 
         let host_name = || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned();
         NodeIdentity {
             name: name.or(recorded.map(|recorded| recorded.name)).unwrap_or_else(host_name),
-            address: address.or(kept).unwrap_or_else(|| listen::routed(Ipv4Addr::UNSPECIFIED.into())),
+            address: address.or(kept).unwrap_or_else(|| listen::machine_address(awaited.map(IpFamily::of))),
         }
     }
 
@@ -48,6 +49,8 @@ impl NodeIdentity {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     #[tokio::test]

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use kelson_common::cidr::{self, Ipv4Net};
+use kelson_common::cidr::{self, IpNet};
 use kelson_common::umask;
 use kelson_kube::KubernetesVersion;
+use kelson_node::addresses::{IpFamily, check_node_addresses};
 use kelson_node::discovery::PARTS;
 use kelson_server::{
     ComponentFeatures, DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, VersionOptions,
@@ -34,11 +35,11 @@ pub struct ServerFlags {
     /// File with that token.
     #[arg(long, value_name = "FILE", conflicts_with = "token")]
     token_file: Option<PathBuf>,
-    /// Address at which servers and nodes reach this machine [default: --bind-address, that of the last start, or that
-    /// of the default route].
+    /// Address at which servers and nodes reach this machine [default: --bind-address, --node-ip, that of the last
+    /// start, or that of the default route].
     #[arg(long, value_name = "IP")]
     advertise_address: Option<IpAddr>,
-    /// Address to listen on.
+    /// Address to listen on. In a cluster with IPv6, the default stands for both families.
     #[arg(long, default_value = "0.0.0.0", value_name = "IP")]
     bind_address: IpAddr,
     /// Port of the Kubernetes API.
@@ -54,12 +55,13 @@ pub struct ServerFlags {
     /// that of the cluster, or the newest].
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<KubernetesVersion>,
-    /// Addresses of pods, fixed at the first start [default: 10.112.0.0/12].
-    #[arg(long, value_name = "CIDR", value_parser = range)]
-    cluster_cidr: Option<Ipv4Net>,
-    /// Addresses of Services, fixed at the first start [default: 10.96.0.0/12].
-    #[arg(long, value_name = "CIDR", value_parser = range)]
-    service_cidr: Option<Ipv4Net>,
+    /// Addresses of pods, fixed at the first start. Dual stack has a range of each IP family, the primary one first
+    /// [default: 10.112.0.0/12; for IPv6 fd00:10:112::/52].
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
+    cluster_cidr: Vec<IpNet>,
+    /// Addresses of Services, in the same families [default: 10.96.0.0/12; for IPv6 fd00:10:96::/112].
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
+    service_cidr: Vec<IpNet>,
     /// Part to switch off in the whole cluster, in favour of your own.
     #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PossibleValuesParser::new(PARTS))]
     disable: Vec<String>,
@@ -84,8 +86,13 @@ pub struct ServerFlags {
     node: WorkerOptions,
 }
 
-fn range(text: &str) -> Result<Ipv4Net, &'static str> {
-    cidr::parse_ipv4(text).map(|range| range.trunc()).ok_or("expected an IPv4 range, such as 10.112.0.0/12")
+fn range(text: &str) -> Result<IpNet, &'static str> {
+    let is_routable = |range: &IpNet| match range.addr() {
+        IpAddr::V4(_) => true,
+        IpAddr::V6(first) => first.segments()[0] != 0 && !first.is_unicast_link_local() && !first.is_multicast(),
+    };
+    let range = cidr::parse(text.trim()).filter(is_routable).map(|range| range.trunc());
+    range.ok_or("expected a range of routable addresses, such as 10.112.0.0/12 or fd00:10:112::/52")
 }
 
 impl ServerFlags {
@@ -107,16 +114,40 @@ impl ServerFlags {
         }
     }
 
+    /// The family of this server's address: the cluster's primary one, as far as the data or the flags tell it.
+    fn family(&self, recorded: &RecordedIdentity) -> Option<IpFamily> {
+        let of_ranges = self.cluster_cidr.first().or(self.service_cidr.first()).map(IpFamily::of_range);
+        let of_node = self.node.node_ip.first().copied().map(IpFamily::of);
+        let of_url = self.join.as_ref().filter(|url| url.starts_with("https://[")).map(|_| IpFamily::V6);
+        recorded.families.first().copied().or(of_ranges).or(of_node).or(of_url)
+    }
+
+    /// Refuses to found a cluster that lacks a family of `--node-ip`, because its ranges cannot change later.
+    fn check_node_ip(&self, recorded: &RecordedIdentity, advertise: IpAddr) -> Result<()> {
+        check_node_addresses(&self.node.node_ip)?;
+        let is_founding = recorded.families.is_empty() && self.join.is_none();
+        let is_dual_stack = self.cluster_cidr.len().max(self.service_cidr.len()) > 1;
+        let has_other_family = self.node.node_ip.iter().any(|address| address.is_ipv4() != advertise.is_ipv4());
+        ensure!(
+            !is_founding || is_dual_stack || !has_other_family,
+            "--node-ip has a family that the cluster would lack: give --cluster-cidr a range of each family"
+        );
+        Ok(())
+    }
+
     /// Waits for the address of the last start, unless a flag names one.
     async fn advertised(&self, recorded: &RecordedIdentity) -> IpAddr {
         let bound = Some(self.bind_address).filter(|address| !address.is_unspecified());
-        if let Some(named) = self.advertise_address.or(bound) {
+        let family = self.family(recorded);
+        let of_node = family.and_then(|family| family.find(self.node.node_ip.iter().copied()));
+        if let Some(named) = self.advertise_address.or(bound).or(of_node) {
             return named;
         }
 
         let kept =
-            wait_for_address(recorded.address, "--advertise-address", || listen::default_source().is_some()).await;
-        kept.unwrap_or_else(|| listen::routed(self.bind_address))
+            wait_for_address(recorded.address, "--advertise-address", || listen::has_route_like(recorded.address))
+                .await;
+        kept.unwrap_or_else(|| listen::machine_address(family))
     }
 
     fn version_options(&self) -> Result<VersionOptions> {
@@ -160,6 +191,7 @@ impl ServerFlags {
             || std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_lowercase();
         let recorded = RecordedIdentity::of(&data_dir);
         let advertise = self.advertised(&recorded).await;
+        self.check_node_ip(&recorded, advertise)?;
         let mut disabled = self.disable.clone();
         disabled.sort();
         disabled.dedup();
@@ -173,7 +205,7 @@ impl ServerFlags {
         });
         // A member needs no token, and its file may be gone.
         let join = if data_dir.store().exists() { self.join_target().unwrap_or(None) } else { self.join_target()? };
-        Ok(ServerOptions {
+        let options = ServerOptions {
             backups: self.backups.settings(&data_dir)?,
             data_dir,
             name,
@@ -182,10 +214,10 @@ impl ServerFlags {
             bind: self.bind_address,
             api_port: self.api_port,
             peer_port: self.peer_port,
-            tls_sans: self.tls_san.clone(),
+            tls_sans: self.tls_san.iter().cloned().chain(self.node.node_ip.iter().map(IpAddr::to_string)).collect(),
             join,
-            cluster_cidr: self.cluster_cidr,
-            service_cidr: self.service_cidr,
+            cluster_cidr: None,
+            service_cidr: None,
             disabled,
             certificate_lifetime: self.certificate_lifetime,
             api: apiserver::api_settings(&self.api_flags(), SocketAddr::new(advertise, self.api_port))
@@ -193,7 +225,8 @@ impl ServerFlags {
             controllers: standalone::controllers_config(&self.kube_controller_manager_arg)
                 .context("--kube-controller-manager-arg")?,
             scheduler,
-        })
+        };
+        Ok(options.with_ranges(&self.cluster_cidr, &self.service_cidr))
     }
 }
 

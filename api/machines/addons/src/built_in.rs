@@ -1,6 +1,5 @@
 //! The objects that the add-ons consist of.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -9,7 +8,7 @@ use kelson_common::yaml;
 use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
 use kelson_node::objects::NodeView;
-use kelson_node::{AGENT_ROLE, NodeFeatures, dns};
+use kelson_node::{AGENT_ROLE, NodeFeatures, addresses, dns};
 use kelson_objects::Object;
 use kelson_objects::apps::Deployment;
 use kelson_wire::kube::informer::Informer;
@@ -25,12 +24,10 @@ const RETRY: Duration = Duration::from_secs(10);
 /// # Errors
 /// One is malformed.
 pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
-    let address = match info.cluster_dns {
-        Some(IpAddr::V4(address)) => address,
-        _ => dns::DEFAULT_ADDRESS,
-    };
+    let address = info.cluster_dns.unwrap_or(dns::DEFAULT_ADDRESS.into());
+    let second = addresses::ranges(&info.service_cidr).get(1).map(|range| addresses::nth_address(range, 10));
     let features = NodeFeatures::of(info);
-    let dns = dns::manifests(address);
+    let dns = dns::manifests_at(address, second);
     let parts = [
         ("network-policy", features.network_policy, AGENT_ROLE),
         ("local-storage", features.local_storage, include_str!("local_storage.yaml")),

@@ -1,13 +1,14 @@
 //! LoadBalancer Services on the addresses of nodes.
 //!
 //! kube-proxy passes packets for the addresses in a Service's status on to its endpoints. Those of nodes arrive there
-//! without further help, so this controller only chooses them. A port belongs to one Service on all of its addresses.
+//! without further help, so this controller only chooses them. A port belongs to one Service in each of its families.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_node::addresses::IpFamily;
 use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
 use kelson_node::objects::{EXTERNAL_ADDRESS, NAT_ADDRESS, NodeView, VXLAN_PORT};
@@ -85,6 +86,11 @@ impl Service {
         self.spec.r#type == "LoadBalancer" && self.spec.load_balancer_class.is_none()
     }
 
+    /// Those of its cluster IPs, the primary one first. kube-proxy serves no other.
+    fn families(&self) -> Vec<IpFamily> {
+        self.spec.cluster_ips.iter().filter_map(|ip| ip.parse().ok()).map(IpFamily::of).collect()
+    }
+
     fn addresses(&self) -> Vec<IpAddr> {
         self.status.load_balancer().ingress().iter().filter_map(|one| one.ip().parse().ok()).collect()
     }
@@ -100,6 +106,7 @@ impl EndpointSlice {
 struct Holder {
     name: String,
     address: Option<IpAddr>,
+    families: Vec<IpFamily>,
 }
 
 /// For each node, by its name: the addresses that Services can have on it, the public one first.
@@ -107,16 +114,16 @@ struct Holder {
 /// Admission refuses an address that is in use, but not one that comes into use later or that an earlier release has
 /// stored. So those of pods and Services are left out, and an `--external-ip` that is the own address of another node.
 fn usable_addresses(nodes: &[Arc<NodeView>], cluster_ips: &HashSet<IpAddr>) -> HashMap<Arc<str>, Vec<IpAddr>> {
-    let ranges: Vec<_> = nodes.iter().filter_map(|node| node.pod_range()).collect();
-    let internal: HashSet<IpAddr> = nodes.iter().filter_map(|node| node.address()).collect();
+    let ranges: Vec<_> = nodes.iter().flat_map(|node| node.pod_ranges()).collect();
+    let internal: HashSet<IpAddr> = nodes.iter().flat_map(|node| node.addresses()).collect();
     let is_free = |address: &IpAddr| {
-        let is_of_pod = matches!(address, IpAddr::V4(ip) if ranges.iter().any(|range| range.contains(ip)));
+        let is_of_pod = ranges.iter().any(|range| range.contains(address));
         !is_of_pod && !cluster_ips.contains(address)
     };
 
     let of_node = |node: &NodeView| -> Vec<IpAddr> {
         let external = node.annotation(EXTERNAL_ADDRESS).filter(|address: &IpAddr| !internal.contains(address));
-        [external, node.address()].into_iter().flatten().filter(is_free).collect()
+        external.into_iter().chain(node.addresses()).filter(is_free).collect()
     };
     nodes.iter().filter(|node| node.is_real()).map(|node| (node.metadata.name.clone(), of_node(node))).collect()
 }
@@ -136,7 +143,9 @@ impl Allocator {
         let api = info.servers.iter().filter_map(|url| Some(url.parse::<http::Uri>().ok()?.port_u16().unwrap_or(443)));
         let tcp = api.chain(NODE_PORTS).chain(info.reserved_ports.iter().copied()).map(|port| format!("{port}/TCP"));
         let udp = nodes.iter().filter_map(|node| node.annotation::<u16>(VXLAN_PORT)).map(|port| format!("{port}/UDP"));
-        let reserved = |port| (port, vec![Holder { name: "the nodes themselves".into(), address: None }]);
+        let reserved = |port| {
+            (port, vec![Holder { name: "the nodes themselves".into(), address: None, families: IpFamily::BOTH.into() }])
+        };
         let holders = tcp.chain(udp).map(reserved).collect();
         nodes.retain(|node| {
             node.is_real() && node.not_ready().is_none() && !node.metadata.labels.contains_key(EXCLUDED)
@@ -156,7 +165,11 @@ impl Allocator {
             requested.map(|text| text.parse().map_err(|_| format!("loadBalancerIP {text:?} is no address")));
         let requested: Option<IpAddr> = requested.transpose()?;
         let ports: Vec<String> = spec.ports.iter().map(|port| format!("{}/{}", port.port, port.protocol)).collect();
-        // Both addresses of a node lead to the same ports.
+        let families = service.families();
+        if let Some(wanted) = requested.filter(|wanted| !families.contains(&IpFamily::of(*wanted))) {
+            return Err(format!("loadBalancerIP {wanted} is in none of the Service's ipFamilies"));
+        }
+        // All addresses of a node lead to the same ports.
         let of_node = |node: &NodeView| self.addresses.get(&node.metadata.name).into_iter().flatten().copied();
         let is_requested = |node: &NodeView| requested.is_none_or(|wanted| of_node(node).any(|own| own == wanted));
         let nodes: Vec<&NodeView> = self.nodes.iter().map(|node| &**node).filter(|node| is_requested(node)).collect();
@@ -166,14 +179,17 @@ impl Allocator {
             (None, _) => None,
         };
         for port in &ports {
-            let overlaps = |holder: &&Holder| holder.address.zip(address).is_none_or(|(one, other)| one == other);
+            let overlaps = |holder: &&Holder| {
+                holder.families.iter().any(|family| families.contains(family))
+                    && holder.address.zip(address).is_none_or(|(one, other)| one == other)
+            };
             if let Some(holder) = self.holders.get(port).into_iter().flatten().find(overlaps) {
                 return Err(format!("port {port} is in use by {}; choose another one", holder.name));
             }
         }
         for port in ports {
             let name = format!("the Service {}", service.metadata.key());
-            self.holders.entry(port).or_default().push(Holder { name, address });
+            self.holders.entry(port).or_default().push(Holder { name, address, families: families.clone() });
         }
         let has_endpoint = |node: &NodeView| {
             let mut endpoints = slices.iter().flat_map(|slice| &slice.endpoints);
@@ -182,10 +198,11 @@ impl Allocator {
         let serving = nodes.into_iter().filter(|node| spec.external_traffic_policy != "Local" || has_endpoint(node));
         let mut addresses = Vec::new();
         for address in serving.flat_map(of_node) {
-            if !addresses.contains(&address) {
+            if families.contains(&IpFamily::of(address)) && !addresses.contains(&address) {
                 addresses.push(address);
             }
         }
+        addresses.sort_by_key(|address| Some(&IpFamily::of(*address)) != families.first());
         Ok(addresses)
     }
 }
@@ -257,7 +274,10 @@ mod tests {
     fn allocator(external: &str) -> Allocator {
         let node = |number: u8, ready: &str, annotations: Value| {
             let status = json!({
-                "addresses": [{"type": "InternalIP", "address": format!("192.0.2.{number}")}],
+                "addresses": [
+                    {"type": "InternalIP", "address": format!("192.0.2.{number}")},
+                    {"type": "InternalIP", "address": format!("2001:db8::{number}")},
+                ],
                 "conditions": [{"type": "Ready", "status": ready}],
             });
             let labels = json!({"kelson.dev/containers": "real"});
@@ -278,6 +298,7 @@ mod tests {
     /// The addresses for a Service with a ready endpoint on node 2 and another one on node 1, or the refusal.
     fn outcome(allocator: &mut Allocator, port: &str, mut spec: Value) -> String {
         let (number, protocol) = port.split_once('/').unwrap();
+        spec.as_object_mut().unwrap().entry("clusterIPs").or_insert(json!(["10.96.0.9"]));
         spec["ports"] = json!([{"port": number.parse::<u16>().unwrap(), "protocol": protocol}]);
         let service =
             serde_json::from_value(json!({"metadata": {"namespace": "a", "name": "b"}, "spec": spec})).unwrap();
@@ -300,6 +321,7 @@ mod tests {
         let mut allocator = allocator("198.51.100.3");
         let all = "[198.51.100.3, 192.0.2.3, 192.0.2.2, 192.0.2.1]";
         let at = |address: &str| json!({"loadBalancerIP": address});
+        let dual = json!({"clusterIPs": ["fd00::9", "10.96.0.9"], "loadBalancerIP": "192.0.2.2"});
         for (port, spec, expected) in [
             ("80/TCP", json!({}), all),
             ("80/UDP", json!({}), all),
@@ -309,6 +331,11 @@ mod tests {
             ("82/TCP", at("198.51.100.3"), "[198.51.100.3, 192.0.2.3]"),
             ("82/TCP", at("192.0.2.3"), "port 82/TCP is in use"),
             ("83/TCP", at("192.0.2.4"), "loadBalancerIP 192.0.2.4 is not the address of a Ready node"),
+            ("80/TCP", json!({"clusterIPs": ["fd00::9"]}), "[2001:db8::3, 2001:db8::2, 2001:db8::1]"),
+            ("81/TCP", dual.clone(), "port 81/TCP is in use"),
+            ("84/TCP", dual, "[2001:db8::2, 192.0.2.2]"),
+            ("85/TCP", at("2001:db8::2"), "loadBalancerIP 2001:db8::2 is in none"),
+            ("22/TCP", json!({"clusterIPs": ["fd00::9"]}), "port 22/TCP is in use by the nodes themselves"),
             ("6443/TCP", json!({}), "port 6443/TCP is in use by the nodes themselves"),
             ("22/TCP", json!({}), "port 22/TCP is in use by the nodes themselves"),
             ("8472/UDP", json!({}), "port 8472/UDP is in use by the nodes themselves"),

@@ -1,24 +1,30 @@
 //! One query to the cluster's DNS server (RFC 1035, section 4).
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use kelson_node::addresses::IpFamily;
 use tokio::net::UdpSocket;
 
 use crate::finding::Finding;
 
-/// ID 0x4b4c, recursion desired, one question: the IPv4 address of the API server's Service.
-const QUERY: &[u8] = b"KL\x01\0\0\x01\0\0\0\0\0\0\x0akubernetes\x07default\x03svc\x07cluster\x05local\0\0\x01\0\x01";
+/// ID 0x4b4c, recursion desired, and the name of one question: the API server's Service.
+const QUERY: &[u8] = b"KL\x01\0\0\x01\0\0\0\0\0\0\x0akubernetes\x07default\x03svc\x07cluster\x05local\0";
+/// Type and class of a question for an address.
+const A: &[u8] = b"\0\x01\0\x01";
+const AAAA: &[u8] = b"\0\x1c\0\x01";
 const ATTEMPTS: usize = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Only a node reaches the address of a Service.
 pub async fn query(server: SocketAddr) -> Finding {
+    // Both Services have the primary family.
+    let family = IpFamily::of(server.ip());
     let ask = async || {
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await?;
+        let socket = UdpSocket::bind((family.unspecified(), 0)).await?;
         let mut response = [0; 512];
         socket.connect(server).await?;
-        socket.send(QUERY).await?;
+        socket.send(&[QUERY, family.choose(A, AAAA)].concat()).await?;
         let length = tokio::time::timeout(ATTEMPT_TIMEOUT, socket.recv(&mut response)).await??;
         std::io::Result::Ok(has_address(&response[..length]))
     };

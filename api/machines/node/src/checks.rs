@@ -113,6 +113,12 @@ pub(crate) fn address(address: IpAddr) -> Finding {
     Finding::new("address", holds(!is_foreign, &format!("{address} is not an address of this machine")), remedy)
 }
 
+/// What a node of a cluster with IPv6 needs.
+pub(crate) fn ipv6_nat(programs: &NodePrograms) -> Finding {
+    let tried = isolated(programs, "ip6tables", "-w -t nat -A POSTROUTING -j MASQUERADE", "");
+    Finding::new("NAT for IPv6", tried, &module("ip6table_nat", "IP6_NF_NAT"))
+}
+
 /// What the parts need that can be switched off.
 pub(crate) fn of_features(programs: &NodePrograms, folder: &Path, features: &NodeFeatures) -> Vec<Finding> {
     let tried = |program: &str, arguments: &str| isolated(programs, program, arguments, "");

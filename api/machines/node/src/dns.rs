@@ -1,6 +1,6 @@
 //! CoreDNS, the cluster's DNS server for nodes with real containers.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 use anyhow::{Context, Result, anyhow};
 use kelson_objects::Object;
@@ -30,7 +30,17 @@ const KINDS: [Gvr; 6] = [
 
 /// The manifests for a DNS Service at `address`.
 pub fn manifests(address: Ipv4Addr) -> String {
-    MANIFESTS.replace(&DEFAULT_ADDRESS.to_string(), &address.to_string())
+    manifests_at(address.into(), None)
+}
+
+/// The same in either family, with the `second` address of a dual-stack Service.
+pub fn manifests_at(address: IpAddr, second: Option<IpAddr>) -> String {
+    // YAML reads an address that ends with a colon as a key.
+    let mut fields = if address.is_ipv4() { address.to_string() } else { format!("\"{address}\"") };
+    if let Some(second) = second {
+        fields += &format!("\n  clusterIPs: [\"{address}\", \"{second}\"]\n  ipFamilyPolicy: RequireDualStack");
+    }
+    MANIFESTS.replace(&DEFAULT_ADDRESS.to_string(), &fields)
 }
 
 /// The name of CoreDNS's image.

@@ -1,18 +1,19 @@
 //! Configuration files for unmodified kubelet, containerd and kube-proxy. Those in JSON are valid YAML, too.
 
 use std::fs::{DirBuilder, File, TryLockError};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use kelson_common::cidr::{self, Ipv4Net, Ipv6Net};
+use kelson_common::cidr::{self, IpNet};
 use kelson_common::file::replace_private;
 use serde_json::{Map, Value, json};
 
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::image::PAUSE;
 use crate::machine::NodeMachine;
+use crate::network::addresses::IpFamily;
 
 /// Bridge to which the pods of this machine are connected.
 pub const BRIDGE: &str = "kelson0";
@@ -142,6 +143,16 @@ impl NodeSettings {
             balancer_port: Self::BALANCER_PORT,
         }
     }
+
+    /// Sets the address of the DNS Service in either family. `clusterDNS` in [`NodeSettings::kubelet`] has priority.
+    pub fn set_cluster_dns(&mut self, address: IpAddr) {
+        match address {
+            IpAddr::V4(address) => self.cluster_dns = address,
+            IpAddr::V6(_) => {
+                self.kubelet.entry("clusterDNS").or_insert(json!([address]));
+            }
+        }
+    }
 }
 
 /// A taint that the node registers with.
@@ -219,6 +230,8 @@ pub fn kube_proxy(layout: &NodeLayout, machine: &NodeMachine, network: PodNetwor
         "kind": "KubeProxyConfiguration",
         "clientConnection": {"kubeconfig": layout.text("config/kube-proxy.kubeconfig")},
         "mode": "iptables",
+        // It selects the primary family until the Node has addresses, and that of the health port.
+        "bindAddress": IpFamily::of(machine.address).unspecified(),
         "hostnameOverride": machine.name,
         "detectLocalMode": if network == PodNetwork::External { "NodeCIDR" } else { "BridgeInterface" },
         "detectLocal": {"bridgeInterface": BRIDGE},
@@ -283,9 +296,8 @@ SystemdCgroup = {has_systemd}
 
 /// Template of the pod network. containerd fills in the address range when the kubelet has learned it from the Node.
 /// `mtu` is in bytes; `None` for that of Ethernet.
-pub fn network(layout: &NodeLayout, mtu: Option<u64>, has_ipv6: bool) -> String {
-    let mut routes = vec![json!({"dst": "0.0.0.0/0"})];
-    routes.extend(has_ipv6.then(|| json!({"dst": "::/0"})));
+pub fn network(layout: &NodeLayout, mtu: Option<u64>, families: &[IpFamily]) -> String {
+    let routes = Value::from_iter(families.iter().map(|family| json!({"dst": family.choose("0.0.0.0/0", "::/0")})));
     let ranges = "RANGES";
     let config = json!({
         "cniVersion": "1.0.0",
@@ -313,31 +325,29 @@ pub fn network(layout: &NodeLayout, mtu: Option<u64>, has_ipv6: bool) -> String 
     config.to_string().replace(&format!("{ranges:?}"), RANGES)
 }
 
-/// Fills in the template again where containerd has done so before, with `range` or else the range of that time.
+/// Fills in the template again where containerd has done so before, with `ranges` or else those of that time.
 /// Without the file a node that starts again would not be Ready, and its pods would leave their Services.
 ///
 /// # Errors
 /// A file cannot be read or written.
-pub fn refresh_network(layout: &NodeLayout, range: Option<Ipv4Net>, ipv6: Option<Ipv6Net>) -> Result<()> {
+pub fn refresh_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<()> {
     let file = layout.config(NETWORK_FILE);
     let config: Value =
         std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
-    let present =
-        config.pointer("/plugins/0/ipam/ranges/0/0/subnet").and_then(Value::as_str).and_then(cidr::parse_ipv4);
-    let Some(present) = present else {
-        if range.is_none() {
+    let subnet = |at| cidr::parse(config.pointer(&format!("/plugins/0/ipam/ranges/{at}/0/subnet"))?.as_str()?);
+    let present: Vec<IpNet> = (0..IpFamily::BOTH.len()).map_while(subnet).collect();
+    if present.is_empty() {
+        if ranges.is_empty() {
             // containerd does not run yet, and makes the file only if there is none.
             let _ = std::fs::remove_file(file);
         }
         return Ok(());
-    };
-    let second = ipv6.map(|range| json!([{"subnet": range.to_string()}]));
-    let has_second = second.is_none() || second.as_ref() == config.pointer("/plugins/0/ipam/ranges/1");
-    if range == Some(present) && has_second {
+    }
+    if !ranges.is_empty() && present.starts_with(ranges) {
         return Ok(());
     }
-    let first = json!([{"subnet": range.unwrap_or(present).to_string()}]);
-    let ranges = Value::from_iter(std::iter::once(first).chain(second)).to_string();
+    let ranges = if ranges.is_empty() { &present } else { ranges };
+    let ranges = Value::from_iter(ranges.iter().map(|range| json!([{"subnet": range.to_string()}]))).to_string();
     layout.write(NETWORK_FILE, &std::fs::read_to_string(layout.config("network.template"))?.replace(RANGES, &ranges))
 }
 
@@ -347,12 +357,18 @@ mod tests {
 
     fn machine() -> NodeMachine {
         let address = Ipv4Addr::new(192, 0, 2, 1).into();
-        NodeMachine { name: "worker".into(), address, has_systemd: false, can_lower_oom_score: false }
+        NodeMachine {
+            name: "worker".into(),
+            address,
+            further: Default::default(),
+            has_systemd: false,
+            can_lower_oom_score: false,
+        }
     }
 
     #[test]
     fn the_network_is_a_template_with_one_gap() {
-        let text = network(&NodeLayout { folder: "/node".into() }, None, false);
+        let text = network(&NodeLayout { folder: "/node".into() }, None, &[IpFamily::V4]);
         let filled = text.split_once("[{{").zip(text.rsplit_once("{{end}}]")).map(|((before, _), (_, after))| {
             serde_json::from_str::<Value>(&format!("{before}[[{{\"subnet\": \"10.112.0.0/24\"}}]]{after}")).unwrap()
         });
@@ -364,18 +380,22 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let layout = NodeLayout { folder: folder.path().into() };
         std::fs::create_dir_all(layout.config("network")).unwrap();
-        layout.write("network.template", &network(&layout, Some(1450), false)).unwrap();
+        layout.write("network.template", &network(&layout, Some(1450), &[IpFamily::V4])).unwrap();
         layout
-            .write(NETWORK_FILE, &network(&layout, None, false).replace(RANGES, r#"[[{"subnet": "10.1.0.0/24"}]]"#))
+            .write(
+                NETWORK_FILE,
+                &network(&layout, None, &[IpFamily::V4]).replace(RANGES, r#"[[{"subnet": "10.1.0.0/24"}]]"#),
+            )
             .unwrap();
-        for (range, expected) in [(None, "10.1.0.0/24"), (cidr::parse_ipv4("10.2.0.0/24"), "10.2.0.0/24")] {
-            refresh_network(&layout, range, None).unwrap();
+        for (range, expected) in [(None, "10.1.0.0/24"), (cidr::parse("10.2.0.0/24"), "10.2.0.0/24")] {
+            refresh_network(&layout, range.as_slice()).unwrap();
             let config: Value = serde_json::from_slice(&std::fs::read(layout.config(NETWORK_FILE)).unwrap()).unwrap();
             assert_eq!(config["plugins"][0]["ipam"]["ranges"][0][0]["subnet"], expected);
             assert_eq!(config["plugins"][0]["mtu"], 1450);
         }
 
-        refresh_network(&layout, cidr::parse_ipv4("10.2.0.0/24"), "fd00:1::/64".parse().ok()).unwrap();
+        refresh_network(&layout, &crate::addresses::ranges("10.2.0.0/24,fd00:1::/64")).unwrap();
+        refresh_network(&layout, &[]).unwrap();
         assert!(std::fs::read_to_string(layout.config(NETWORK_FILE)).unwrap().contains("fd00:1::/64"));
     }
 

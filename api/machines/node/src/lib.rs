@@ -45,6 +45,7 @@ pub use features::{NodeFeatures, PodNetwork};
 pub use files::{NodeLayout, NodeSettings, Taint};
 pub use leave::leave;
 pub use machine::{NodeMachine, is_node_name};
+pub use network::addresses;
 pub use node::RealNode;
 pub use overrides::ProgramOverrides;
 pub use policy::AGENT_ROLE;

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 
+use crate::network::addresses::{IpFamily, check_node_addresses};
+
 /// Bit of CAP_SYS_RESOURCE in a set of capabilities.
 const SYS_RESOURCE: u32 = 24;
 
@@ -14,10 +16,22 @@ pub struct NodeMachine {
     pub name: String,
     /// Address at which the API server and other nodes reach this machine.
     pub address: IpAddr,
+    pub(crate) further: FurtherAddresses,
     /// Whether systemd manages the control groups.
     pub(crate) has_systemd: bool,
     /// Whether processes can get a lower `oom_score_adj` than their parent has.
     pub(crate) can_lower_oom_score: bool,
+}
+
+/// The addresses of a node beside its primary one.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FurtherAddresses {
+    /// That of a dual-stack node in the other family.
+    pub second: Option<IpAddr>,
+    /// The values of `--node-ip`. Unlike detected addresses, they must suit the cluster.
+    pub named: Vec<IpAddr>,
+    /// The value of `--external-ip`.
+    pub external: Option<IpAddr>,
 }
 
 impl NodeMachine {
@@ -33,7 +47,34 @@ impl NodeMachine {
         ensure!(!address.is_loopback(), "{address} cannot be reached by pods: name another address with --node-ip");
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let has_systemd = Path::new("/run/systemd/system").exists();
-        Ok(NodeMachine { name, address, has_systemd, can_lower_oom_score: has_capability(&status, SYS_RESOURCE) })
+        Ok(NodeMachine {
+            name,
+            address,
+            further: FurtherAddresses::default(),
+            has_systemd,
+            can_lower_oom_score: has_capability(&status, SYS_RESOURCE),
+        })
+    }
+
+    /// Adds the addresses that the user has named: at most one own address of each family, and a public one.
+    ///
+    /// # Errors
+    /// Other nodes cannot reach one of `named`, or two have the same family.
+    pub fn with_addresses(self, named: &[IpAddr], external: Option<IpAddr>) -> Result<NodeMachine> {
+        check_node_addresses(named)?;
+        ensure!(!named.iter().any(IpAddr::is_loopback), "pods cannot reach a loopback address: change --node-ip");
+        let address = IpFamily::of(self.address).find(named.iter().copied()).unwrap_or(self.address);
+        let second = named.iter().copied().find(|other| *other != address);
+        Ok(NodeMachine { address, further: FurtherAddresses { second, named: named.to_vec(), external }, ..self })
+    }
+
+    /// One address of each family of the node, the primary one first.
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        std::iter::once(self.address).chain(self.further.second)
+    }
+
+    pub(crate) fn families(&self) -> Vec<IpFamily> {
+        self.addresses().map(IpFamily::of).collect()
     }
 
     /// The manager of control groups, as the kubelet calls it.

@@ -97,7 +97,7 @@ impl RealNode {
     /// Boxed, so that only this crate compiles it.
     #[inline(never)]
     pub(crate) fn join(
-        self,
+        mut self,
         overrides: ProgramOverrides,
         stop: CancellationToken,
         ready: oneshot::Sender<()>,
@@ -108,6 +108,12 @@ impl RealNode {
             let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap, &certificates)).await;
             let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
             let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
+            self.machine.further.second = self.machine.further.second.or(overrides.ipv6_address.map(IpAddr::V6));
+            if let Some(Membership { info, .. }) = &membership {
+                let is_member = Membership::load(layout).is_some();
+                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, is_member);
+                let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
+            }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
             if settings.features != NodeFeatures::default() {
                 checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
@@ -166,9 +172,8 @@ impl RealNode {
         let mut settings = self.settings.clone();
         if let Some(info) = info {
             settings.features = NodeFeatures::of(info);
-            if let Some(IpAddr::V4(address)) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS)
-            {
-                settings.cluster_dns = address;
+            if let Some(address) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS) {
+                settings.set_cluster_dns(address);
             }
         }
         settings
@@ -186,7 +191,16 @@ impl RealNode {
         };
         let RealNode { programs, machine, layout, .. } = self;
         let settings = self.settings_in(info);
-        Session { programs, machine, layout, settings, overrides, bootstrap, has_password: info.is_some() }
+        Session {
+            programs,
+            machine,
+            layout,
+            settings,
+            overrides,
+            bootstrap,
+            has_password: info.is_some(),
+            masquerades_ipv6: info.is_none_or(|info| info.has("ipv6-masquerade")),
+        }
     }
 
     /// Runs one session after the other, until a program fails for good.
@@ -197,7 +211,7 @@ impl RealNode {
         tasks: &mut NodeTasks,
         ready: oneshot::Sender<()>,
     ) -> Result<()> {
-        network::prepare()?;
+        network::prepare(&self.machine.families())?;
         if let Some(follower) = &follower {
             follower.membership.save(&self.layout)?;
         }
@@ -215,7 +229,7 @@ impl RealNode {
             session.write_files(info.as_ref())?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
-                self.start_runtime(wanted, overrides.ipv6_address.is_some(), &mut tasks.runtime).await?;
+                self.start_runtime(wanted, &mut tasks.runtime).await?;
             }
             let agents = session.start(&mut tasks.session).await?;
             let certificates = session.certificates();
@@ -259,7 +273,7 @@ impl RealNode {
     }
 
     /// Starts containerd, in place of an earlier one, and imports the images.
-    async fn start_runtime(&self, network: PodNetwork, has_ipv6: bool, tasks: &mut Tasks) -> Result<()> {
+    async fn start_runtime(&self, network: PodNetwork, tasks: &mut Tasks) -> Result<()> {
         take(tasks).stop().await?;
         let programs = &self.programs;
         let layout = &self.layout;
@@ -268,8 +282,8 @@ impl RealNode {
             _ => None,
         };
         layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
-        layout.write("network.template", &files::network(layout, mtu, has_ipv6))?;
-        files::refresh_network(layout, None, None)?;
+        layout.write("network.template", &files::network(layout, mtu, &self.machine.families()))?;
+        files::refresh_network(layout, &[])?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

@@ -1,8 +1,8 @@
 //! What nodes and the cluster's add-ons read of Nodes and local volumes, and the annotations that connect them.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
-use kelson_common::cidr::{self, Ipv4Net, Ipv6Net};
+use kelson_common::cidr::{self, IpNet, Ipv4Net};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Gvr, Keyed, ObjectMeta};
 use serde::Deserialize;
@@ -88,20 +88,23 @@ struct NodeCondition {
 impl NodeView {
     /// The first internal address.
     pub fn address(&self) -> Option<IpAddr> {
-        let mut internal = self.status.addresses.iter().filter(|address| address.r#type == "InternalIP");
-        internal.find_map(|address| address.address.parse().ok())
+        self.addresses().next()
     }
 
-    /// The address range of its pods in IPv4, which is the first family of real nodes.
+    /// The internal addresses, with that of the primary family first.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        let internal = self.status.addresses.iter().filter(|address| address.r#type == "InternalIP");
+        internal.filter_map(|address| address.address.parse().ok())
+    }
+
+    /// The address range of its pods in IPv4.
     pub fn pod_range(&self) -> Option<Ipv4Net> {
         self.spec.pod_cidrs.iter().find_map(|range| cidr::parse_ipv4(range)).map(|range| range.trunc())
     }
 
-    /// The IPv6 range of its pods and its own IPv6 address, if it has both.
-    pub(crate) fn ipv6_route(&self) -> Option<(Ipv6Net, Ipv6Addr)> {
-        let range: Ipv6Net = self.spec.pod_cidrs.iter().find_map(|range| range.parse().ok())?;
-        let mut internal = self.status.addresses.iter().filter(|address| address.r#type == "InternalIP");
-        Some((range.trunc(), internal.find_map(|address| address.address.parse().ok())?))
+    /// The address ranges of its pods, with that of the primary family first.
+    pub fn pod_ranges(&self) -> impl Iterator<Item = IpNet> {
+        self.spec.pod_cidrs.iter().filter_map(|range| cidr::parse(range)).map(|range| range.trunc())
     }
 
     /// The value of an annotation, if it is there and valid.

@@ -21,6 +21,7 @@ use crate::changes::Changes;
 use crate::credentials;
 use crate::files::NodeLayout;
 use crate::machine::NodeMachine;
+use crate::network::addresses::IPV6_HEADER;
 use crate::objects::NodeView;
 
 /// `POST` of a [`NameClaim`] to this path with `/NAME` binds the name, and returns a [`NameGrant`].
@@ -85,7 +86,7 @@ impl Claimant {
 
     async fn claim(&self, config: &Kubeconfig) -> Result<NameGrant> {
         let claim = NameClaim { password: self.password()?, address: self.machine.address };
-        let request = http::Request::post(format!("{NODES_PATH}/{}", self.machine.name));
+        let request = http::Request::post(format!("{NODES_PATH}/{}", self.machine.name)).header(IPV6_HEADER, "true");
         let request = request.body(Bytes::from(serde_json::to_vec(&claim)?))?;
         let answered = timeout(TIMEOUT, exchange(config, request)).await;
         let (status, body) = answered.context("no server answers; check that most of them run")??;

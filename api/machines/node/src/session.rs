@@ -40,6 +40,8 @@ pub struct Session<'a> {
     pub bootstrap: Kubeconfig,
     /// Whether the cluster is of `kelson server`, where the node's password gets the first certificate.
     pub has_password: bool,
+    /// Whether IPv6 packets of pods leave the cluster with the address of their node.
+    pub masquerades_ipv6: bool,
 }
 
 /// What the tasks of a session share.
@@ -146,10 +148,17 @@ impl Session<'_> {
         // The user's folder may be open to all users, and each volume is. The folder between them is private.
         let volume_dir = settings.volume_dir.as_ref().map_or_else(|| self.layout.volumes(), |dir| dir.join("volumes"));
         annotations.set(VXLAN_PORT, port);
-        annotations.set(EXTERNAL_ADDRESS, settings.external_address);
+        annotations.set(EXTERNAL_ADDRESS, self.machine.further.external.or(settings.external_address.map(Into::into)));
         annotations.set(VOLUME_DIR, features.local_storage.then(|| volume_dir.display()));
         if features.network != PodNetwork::External {
-            let routing = network::keep(nodes.clone(), name.clone(), port, programs.clone(), self.layout.clone());
+            let routing = network::keep(
+                nodes.clone(),
+                name.clone(),
+                port,
+                self.masquerades_ipv6,
+                programs.clone(),
+                self.layout.clone(),
+            );
             start_loop(tasks, "network", routing);
         }
         if features.local_storage {
@@ -199,7 +208,7 @@ impl Session<'_> {
         let path = |path: &Path| path.display().to_string();
         let labels: Vec<&str> =
             [REAL_LABEL].into_iter().chain(self.settings.labels.iter().map(String::as_str)).collect();
-        let second_address = self.overrides.ipv6_address.map(|address| format!(",{address}")).unwrap_or_default();
+        let second_address = self.machine.further.second.map(|address| format!(",{address}")).unwrap_or_default();
         let own = [
             ("config", path(&self.layout.config("kubelet.json"))),
             ("bootstrap-kubeconfig", path(&self.layout.config("bootstrap.kubeconfig"))),

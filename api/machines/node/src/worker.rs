@@ -100,7 +100,13 @@ mod tests {
     async fn the_token_of_servers_is_refused_before_any_call() {
         let folder = tempfile::tempdir().unwrap();
         let address = "192.0.2.1".parse().unwrap();
-        let machine = NodeMachine { name: "a".into(), address, has_systemd: false, can_lower_oom_score: false };
+        let machine = NodeMachine {
+            name: "a".into(),
+            address,
+            further: Default::default(),
+            has_systemd: false,
+            can_lower_oom_score: false,
+        };
         let layout = NodeLayout { folder: folder.path().join("node") };
         let settings = NodeSettings::new(crate::dns::DEFAULT_ADDRESS);
         let worker = Worker(RealNode::new(NodePrograms::none(), machine, layout, settings, Kubeconfig::default()));

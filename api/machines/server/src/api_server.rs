@@ -18,7 +18,7 @@ use crate::records::{RETRY_INTERVAL, ServerReport};
 /// The administrator's settings with the cluster's keys and addresses.
 pub fn config(options: &ServerOptions, credentials: &Credentials) -> Result<Config> {
     let keys = &credentials.keys;
-    let mut config = options.api.config.clone().with_service_ranges(&[keys.settings.services().into()]);
+    let mut config = options.api.config.clone().with_service_ranges(&keys.settings.services());
     config.advertise = SocketAddr::new(options.advertise, options.api_port);
     config.encryption = Some(ConfigFile::from_text(keys.encryption_config()));
     config.client_ca = keys.bundle(|set| &set.cluster);

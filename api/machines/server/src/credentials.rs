@@ -138,7 +138,8 @@ impl Credentials {
             StoredCredentials::update(&options.data_dir, &keys, &spec, reuse, now)?;
 
         let addresses = [keys.settings.service_address(1), options.advertise, options.bind];
-        let addresses = addresses.into_iter().filter(|address| !address.is_unspecified());
+        let addresses =
+            addresses.into_iter().chain(keys.settings.second_address()).filter(|address| !address.is_unspecified());
         let mut hosts = Vec::from(API_NAMES.map(String::from));
         hosts.extend(addresses.map(|address| address.to_string()).chain([options.name.clone()]));
         hosts.extend(options.tls_sans.iter().cloned());

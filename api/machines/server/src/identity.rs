@@ -3,6 +3,7 @@
 use std::net::{IpAddr, UdpSocket};
 use std::time::Duration;
 
+use kelson_node::addresses::IpFamily;
 use tokio::time::{Instant, sleep};
 
 use crate::data_dir::DataDir;
@@ -20,6 +21,8 @@ pub struct RecordedIdentity {
     pub name: Option<String>,
     /// Also `None` for a loopback address.
     pub address: Option<IpAddr>,
+    /// Those of its cluster, the primary one first; empty before the first start.
+    pub families: Vec<IpFamily>,
 }
 
 impl RecordedIdentity {
@@ -29,7 +32,8 @@ impl RecordedIdentity {
         let name = Some(record.name.clone()).filter(|name| !name.is_empty());
         // A loopback address is left from a start without a network.
         let address = record.peer_address().map(|peer| peer.ip()).filter(|ip| !ip.is_loopback());
-        RecordedIdentity { name, address }
+        let families = dir.keys().map(|keys| keys.settings.families()).unwrap_or_default();
+        RecordedIdentity { name, address, families }
     }
 }
 

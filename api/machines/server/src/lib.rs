@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `run`, `join`, `member` | the start: a new cluster, a join, or a restart; the store member |
 //! | `identity` | the name and the address of the last start |
+//! | `ranges` | the address ranges of pods and Services, and their IP families |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
 //! | `credentials`, `api_server`, `repair` | this server's certificates, their renewal, their use, and their repair |
@@ -32,6 +33,7 @@ mod options;
 mod progress;
 mod protocol;
 mod quota;
+mod ranges;
 mod records;
 mod recovery;
 mod repair;

@@ -27,9 +27,19 @@ pub fn peer_url(address: SocketAddr) -> String {
 
 /// Listens on a port of this server, which came from `flag`.
 pub async fn listen(options: &ServerOptions, port: u16, flag: &str) -> Result<TcpListener> {
-    let address = SocketAddr::new(options.bind, port);
+    let address = SocketAddr::new(options.listen_address(), port);
     let remedy = || format!("cannot listen on {address} (stop what uses it, or change {flag} or --bind-address)");
-    TcpListener::bind(address).await.with_context(remedy)
+    if address.is_ipv4() { TcpListener::bind(address).await } else { bind_ipv6(address) }.with_context(remedy)
+}
+
+/// `::` also accepts IPv4, whatever `net.ipv6.bindv6only` says: programs on this machine call 127.0.0.1.
+fn bind_ipv6(address: SocketAddr) -> std::io::Result<TcpListener> {
+    const BACKLOG: u32 = 1024;
+    let socket = tokio::net::TcpSocket::new_v6()?;
+    socket2::SockRef::from(&socket).set_only_v6(false)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 /// Settings of a member that calls no other one.

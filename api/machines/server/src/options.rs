@@ -1,25 +1,25 @@
 //! What the administrator decides about one server.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use kelson_common::cidr::{self, Ipv4Net};
+use kelson_common::cidr::{IpNet, Ipv4Net};
 use kelson_kube::pki::TlsOptions;
 use kelson_node::Worker;
+use kelson_node::addresses;
 use kelson_node::discovery::JoinToken;
 pub(crate) use kelson_node::is_node_name as is_server_name;
 
 use crate::backup::BackupSettings;
 use crate::data_dir::DataDir;
 use crate::keys::ClusterSettings;
+use crate::ranges::{self, ClusterRanges};
 
 /// Checks this machine, and makes its node. It is called for each start of the node.
 pub type NodeFactory = Arc<dyn Fn() -> Result<Worker> + Send + Sync>;
 
-const DEFAULT_PODS: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 112, 0, 0), 12);
-const DEFAULT_SERVICES: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 96, 0, 0), 12);
 /// Bounds of the life of certificates. Kubelets need some time to notice a new one, and a CA lives for ten years.
 const MIN_LIFETIME: Duration = Duration::from_secs(120);
 const MAX_LIFETIME: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
@@ -51,7 +51,7 @@ pub struct ServerOptions {
     pub node: Option<NodeFactory>,
     pub backups: BackupSettings,
     pub api: ApiSettings,
-    /// Certificates, keys and address ranges in it are replaced.
+    /// Certificates, keys and address ranges in it are replaced, except those of [`ServerOptions::with_ranges`].
     pub controllers: kelson_controllers::Config,
     pub scheduler: kelson_scheduler::Config,
 }
@@ -72,6 +72,40 @@ pub struct JoinTarget {
 }
 
 impl ServerOptions {
+    /// Names the ranges of pods and Services: one of each IP family, the primary one first. An empty list stands for
+    /// those of the cluster, or the default.
+    #[must_use]
+    pub fn with_ranges(mut self, pods: &[IpNet], services: &[IpNet]) -> ServerOptions {
+        let single = |ranges: &[IpNet]| if let [IpNet::V4(range)] = ranges { Some(*range) } else { None };
+        self.cluster_cidr = single(pods);
+        self.service_cidr = single(services);
+        // Those two fields hold no more than one IPv4 range.
+        self.controllers.cluster_cidrs = pods.iter().map(IpNet::to_string).collect();
+        self.controllers.service_cidr = Some(ranges::list(services));
+        self
+    }
+
+    fn named_ranges(&self) -> ClusterRanges {
+        let named = |single: Option<Ipv4Net>, list: &str| match (single, &addresses::ranges(list)[..]) {
+            (Some(range), _) => vec![range.into()],
+            (None, [IpNet::V4(_)]) => Vec::new(),
+            (None, ranges) => ranges.to_vec(),
+        };
+        ClusterRanges {
+            pods: named(self.cluster_cidr, &self.controllers.cluster_cidrs.join(",")),
+            services: named(self.service_cidr, self.controllers.service_cidr.as_deref().unwrap_or_default()),
+        }
+    }
+
+    /// As in Go, `0.0.0.0` stands for both families, but only where the server or its cluster has IPv6.
+    pub(crate) fn listen_address(&self) -> IpAddr {
+        let has_ipv6 = || {
+            let is_dual_stack = self.data_dir.keys().is_ok_and(|keys| keys.settings.has_ipv6());
+            self.advertise.is_ipv6() || is_dual_stack && std::path::Path::new("/proc/net/if_inet6").exists()
+        };
+        if self.bind.is_unspecified() && has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { self.bind }
+    }
+
     /// URL of this API server for other machines.
     pub fn api_url(&self) -> String {
         format!("https://{}", SocketAddr::new(self.advertise, self.api_port))
@@ -111,42 +145,15 @@ impl ServerOptions {
 
     /// The settings of a cluster that this server founds.
     pub(crate) fn new_settings(&self) -> Result<ClusterSettings> {
-        let pods = self.cluster_cidr.unwrap_or(DEFAULT_PODS);
-        let services = self.service_cidr.unwrap_or(DEFAULT_SERVICES);
-        ensure!(
-            !pods.contains(&services) && !services.contains(&pods),
-            "the ranges of pods ({pods}) and Services ({services}) overlap: change --cluster-cidr or --service-cidr"
-        );
-        let node_prefix = self.controllers.node_cidr_mask_sizes.0;
-        ensure!(
-            pods.prefix_len() <= node_prefix,
-            "--cluster-cidr must have room for a node: use /{node_prefix} or less"
-        );
-        ensure!(services.prefix_len() <= 28, "--service-cidr must have 16 addresses: use /28 or less");
-        for (range, flag) in [(pods, "--cluster-cidr"), (services, "--service-cidr")] {
-            let is_inside = matches!(self.advertise, IpAddr::V4(own) if range.contains(&own));
-            ensure!(!is_inside, "this machine's address {} is in {range}: change {flag}", self.advertise);
-        }
-        let disabled = self.disabled.clone();
-        Ok(ClusterSettings { cluster_cidr: pods.to_string(), service_cidr: services.to_string(), disabled })
+        let ranges = self.named_ranges().completed(self.advertise, self.controllers.node_cidr_mask_sizes)?;
+        let settings = ranges.settings(&self.disabled);
+        settings.check_advertised(self.advertise)?;
+        settings.second_address().map(|address| ranges.check_outside(address)).transpose()?;
+        Ok(settings)
     }
 
     /// The settings that the flags name. The others are empty.
     pub(crate) fn named_settings(&self) -> ClusterSettings {
-        let text = |range: Option<Ipv4Net>| range.map(|range| range.to_string()).unwrap_or_default();
-        let disabled = self.disabled.clone();
-        ClusterSettings { cluster_cidr: text(self.cluster_cidr), service_cidr: text(self.service_cidr), disabled }
-    }
-}
-
-impl ClusterSettings {
-    /// The range of Service addresses.
-    pub fn services(&self) -> Ipv4Net {
-        cidr::parse_ipv4(&self.service_cidr).unwrap_or(DEFAULT_SERVICES)
-    }
-
-    /// An address of that range: 1 is the API server's, 10 that of DNS.
-    pub fn service_address(&self, number: u32) -> IpAddr {
-        Ipv4Addr::from(u32::from(self.services().network()) | number).into()
+        self.named_ranges().settings(&self.disabled)
     }
 }

@@ -178,6 +178,7 @@ async fn run_member(
     options.data_dir.check_store(record)?;
     let keys = Arc::new(options.data_dir.keys()?);
     keys.settings.check_ranges(&options.named_settings())?;
+    keys.settings.check_advertised(options.advertise)?;
     let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));
     let mut tasks = TaskGroups::default();
     let node = member::open(options, record, listener, &mut tasks.store).await?;

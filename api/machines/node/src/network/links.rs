@@ -1,17 +1,18 @@
 //! Writes a plan into the kernel: routes, and the VXLAN link with its neighbours.
 //!
-//! The link has the first address of the node's range, which no pod gets, and a hardware address derived from it. So
-//! all entries for another node follow from its Node, and nothing is learned or flooded. Packets leave from the port at
-//! which they are received, so that a NAT takes those of other nodes for answers.
+//! The link has the first address of each range of the node, which no pod gets, and a hardware address derived from
+//! one. So all entries for another node follow from its Node, and nothing is learned or flooded. In IPv4, packets leave
+//! from the port at which they are received, so that a NAT takes those of other nodes for answers.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddrV4};
+use std::net::IpAddr;
 
 use anyhow::Result;
-use kelson_common::cidr::{self, Ipv4Net};
+use kelson_common::cidr;
 use kelson_objects::json_object;
 
-use super::plan::NetworkPlan;
+use super::addresses::IpFamily;
+use super::plan::{LinkId, NetworkPlan, VxlanEndpoint};
 use crate::programs::NodePrograms;
 
 /// Protocol number that marks the routes to pods. `rt_protos` of iproute2 does not assign it.
@@ -21,8 +22,9 @@ const LINK: &str = "kelson-vxlan";
 const VNI: u32 = 107;
 /// Where a packet has it, as nftables counts the bits from the UDP header on.
 const VNI_FIELD: &str = "@th,96,24";
-/// Bytes of the headers that VXLAN adds in IPv4.
-const OVERHEAD: u64 = 50;
+/// Bytes of the headers that VXLAN adds.
+const IPV4_OVERHEAD: u64 = 50;
+const IPV6_OVERHEAD: u64 = 70;
 /// The table of nftables that accepts VXLAN only from nodes, and sets its source port.
 const TABLE: &str = "kelson_vxlan";
 
@@ -33,12 +35,8 @@ struct Listed {
     ifalias: String,
     mtu: Option<u64>,
     dst: String,
+    gateway: String,
     dev: String,
-}
-
-fn hardware_address(range: &Ipv4Net) -> String {
-    let [a, b, c, d] = range.network().octets();
-    format!("02:6b:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
 }
 
 async fn listed(programs: &NodePrograms, arguments: &[&str]) -> Result<Vec<Listed>> {
@@ -58,7 +56,7 @@ async fn batch(programs: &NodePrograms, program: &str, commands: &str) -> Result
 pub async fn pod_mtu(programs: &NodePrograms, address: IpAddr) -> u64 {
     let links = listed(programs, &["address", "show", "to", &address.to_string()]).await.unwrap_or_default();
     let mtu = links.iter().filter(|link| link.ifname() != "lo").find_map(Listed::mtu);
-    mtu.unwrap_or(1500).saturating_sub(OVERHEAD)
+    mtu.unwrap_or(1500).saturating_sub(IpFamily::of(address).choose(IPV4_OVERHEAD, IPV6_OVERHEAD))
 }
 
 /// Makes the kernel's state that of the plan.
@@ -67,26 +65,33 @@ pub async fn pod_mtu(programs: &NodePrograms, address: IpAddr) -> u64 {
 /// The first failure. The ways to other nodes are set nevertheless.
 pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
     let mut routes = String::new();
-    let mut entries = String::new();
-    for route in listed(programs, &["route", "show", "protocol", PROTOCOL]).await? {
-        let Some(range) = cidr::parse_ipv4(route.dst()) else { continue };
+    // The ranges of a node share one entry.
+    let mut entries = BTreeSet::new();
+    let mut present = Vec::new();
+    for family in plan.ranges.iter().map(IpFamily::of_range) {
+        present.extend(listed(programs, &[family.choose("-4", "-6"), "route", "show", "protocol", PROTOCOL]).await?);
+    }
+    for route in present {
+        let (Some(range), Ok(gateway)) = (cidr::parse(route.dst()), route.gateway().parse()) else { continue };
         if !plan.routes.contains_key(&range) && !plan.tunnels.contains_key(&range) {
             routes += &format!("route delete {range} protocol {PROTOCOL}\n");
         }
-        if route.dev() == LINK && !plan.tunnels.contains_key(&range) {
-            routes += &format!("neighbour delete {} dev {LINK}\n", range.network());
-            entries += &format!("fdb delete {} dev {LINK} self\n", hardware_address(&range));
+        let link = LinkId::of_next_hop(gateway);
+        if route.dev() == LINK && plan.tunnels.get(&range).is_none_or(|endpoint| endpoint.link != link) {
+            routes += &format!("neighbour delete {gateway} dev {LINK}\n");
+            // This sorts before a `replace` for a node that has taken over the address.
+            entries.insert(format!("fdb delete {} dev {LINK} self\n", link.hardware_address()));
         }
     }
     for (range, address) in &plan.routes {
         routes += &format!("route replace {range} via {address} protocol {PROTOCOL}\n");
     }
     for (range, endpoint) in &plan.tunnels {
-        let gateway = range.network();
-        let hardware = hardware_address(range);
-        let address = endpoint.ip();
-        let port = endpoint.port();
-        entries += &format!("fdb replace {hardware} dev {LINK} self permanent dst {address} port {port}\n");
+        let gateway = endpoint.link.next_hop(IpFamily::of_range(range));
+        let hardware = endpoint.link.hardware_address();
+        let address = endpoint.address.ip();
+        let port = endpoint.address.port();
+        entries.insert(format!("fdb replace {hardware} dev {LINK} self permanent dst {address} port {port}\n"));
         routes += &format!("neighbour replace {gateway} lladdr {hardware} dev {LINK} nud permanent\n");
         routes += &format!("route replace {range} via {gateway} dev {LINK} onlink protocol {PROTOCOL}\n");
     }
@@ -94,39 +99,50 @@ pub async fn apply(programs: &NodePrograms, plan: &NetworkPlan) -> Result<()> {
         Some(endpoint) => add_vxlan(programs, plan, endpoint).await,
         None => Ok(()),
     };
+    let entries = String::from_iter(entries);
     linked.and(batch(programs, "bridge", &entries).await).and(batch(programs, "ip", &routes).await)
 }
 
 /// Creates the link, unless it exists with these settings, and restricts its port.
-async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: SocketAddrV4) -> Result<()> {
-    let address = endpoint.ip();
-    let port = endpoint.port();
-    let senders: BTreeSet<String> = plan.tunnels.values().map(|endpoint| endpoint.ip().to_string()).collect();
+async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: VxlanEndpoint) -> Result<()> {
+    let address = endpoint.address.ip();
+    let port = endpoint.address.port();
+    let senders: BTreeSet<String> = plan.tunnels.values().map(|other| other.address.ip().to_string()).collect();
+    // The link listens only in the family of its address.
     let others = match senders.is_empty() {
         true => String::new(),
-        false => format!("ip saddr != {{ {} }}", Vec::from_iter(senders).join(", ")),
+        false => format!("{} saddr != {{ {} }}", IpFamily::of(address).keyword(), Vec::from_iter(senders).join(", ")),
     };
-    // A range of source ports must have two, and some kernels use its end as well. The rule moves those packets to the
-    // first port. They have no outer checksum, which it could not correct; the inner packet has its own.
-    let end = port.saturating_add(1);
-    let chains = format!(
-        "chain input {{\n type filter hook input priority filter - 1;\n udp dport {port} {others} drop\n}}\n\
-         chain output {{\n type filter hook output priority raw;\n \
-         udp sport {end} {VNI_FIELD} {VNI} udp sport set {port}\n}}\n"
-    );
+    let mut chains =
+        format!("chain input {{\n type filter hook input priority filter - 1;\n udp dport {port} {others} drop\n}}\n");
+    let mut options = format!("id {VNI} local {address} dstport {port} nolearning");
+    if address.is_ipv4() {
+        // A range of source ports must have two, and some kernels use its end as well. The rule moves those packets to
+        // the first port. It could not correct an outer checksum, which only IPv4 may omit.
+        let end = port.saturating_add(1);
+        chains += &format!(
+            "chain output {{\n type filter hook output priority raw;\n \
+             udp sport {end} {VNI_FIELD} {VNI} udp sport set {port}\n}}\n"
+        );
+        options += &format!(" srcport {port} {end} noudpcsum");
+    }
     programs.replace_table(TABLE, &chains).await?;
-    let mtu = pod_mtu(programs, (*address).into()).await;
-    let gateway = plan.range.network();
-    let alias = format!("{gateway},{endpoint},{mtu}");
+
+    let mtu = pod_mtu(programs, address).await;
+    let own: String = plan.ranges.iter().map(|range| format!("{},", range.network())).collect();
+    let alias = format!("{own}{},{mtu}", endpoint.address);
     let present = listed(programs, &["link", "show", LINK]).await.unwrap_or_default();
     let mut commands = String::new();
     if present.first().is_none_or(|link| link.ifalias() != alias) {
         commands.extend(present.first().map(|_| format!("link delete {LINK}\n")));
-        let hardware = hardware_address(&plan.range);
-        commands += &format!("link add {LINK} address {hardware} mtu {mtu} type vxlan id {VNI} local {address} ");
-        commands += &format!("dstport {port} srcport {port} {end} nolearning noudpcsum\n");
+        let hardware = endpoint.link.hardware_address();
+        commands += &format!("link add {LINK} address {hardware} mtu {mtu} type vxlan {options}\n");
     }
-    commands += &format!("address replace {gateway}/32 dev {LINK}\nlink set {LINK} up alias {alias}\n");
+    for range in &plan.ranges {
+        let suffix = IpFamily::of_range(range).choose("/32", "/128 nodad");
+        commands += &format!("address replace {}{suffix} dev {LINK}\n", range.network());
+    }
+    commands += &format!("link set {LINK} up alias {alias}\n");
     batch(programs, "ip", &commands).await
 }
 
@@ -146,5 +162,7 @@ pub async fn remove_vxlan(programs: &NodePrograms) -> Result<()> {
 /// `ip` or `nft` fails.
 pub async fn remove(programs: &NodePrograms) -> Result<()> {
     programs.run("ip", &["route", "flush", "protocol", PROTOCOL], "").await?;
+    // The machine may lack IPv6.
+    let _ = programs.run("ip", &["-6", "route", "flush", "protocol", PROTOCOL], "").await;
     remove_vxlan(programs).await
 }

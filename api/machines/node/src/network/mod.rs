@@ -1,11 +1,12 @@
 //! The pod network of a machine: settings of the kernel, and the ways to the pods of other nodes.
 
-mod ipv6;
+pub mod addresses;
+pub mod families;
+mod forwarding;
 mod links;
 mod nat;
 mod plan;
 
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,9 @@ use crate::changes::Changes;
 use crate::files::{self, BRIDGE, NodeLayout};
 use crate::objects::NodeView;
 use crate::programs::NodePrograms;
+use addresses::IpFamily;
 pub use links::{pod_mtu, remove_vxlan};
+use nat::Exemption;
 use plan::NetworkPlan;
 
 /// Time after which routes and rules are written again: other software may have removed them.
@@ -32,7 +35,7 @@ const DISCARD: u16 = 9;
 ///
 /// # Errors
 /// Forwarding cannot be enabled.
-pub fn prepare() -> Result<()> {
+pub fn prepare(families: &[IpFamily]) -> Result<()> {
     let bridge = "/proc/sys/net/bridge/bridge-nf-call-iptables";
     if std::fs::metadata(bridge).is_err() {
         // It can also be a part of the kernel. Without it, pods reach Services through pods of other nodes alone.
@@ -42,6 +45,12 @@ pub fn prepare() -> Result<()> {
         if let Err(error) = std::fs::write(setting, "1") {
             tracing::warn!("rules may not apply to packets between the pods of this machine: {setting}: {error}");
         }
+    }
+    if families.contains(&IpFamily::V6) {
+        forwarding::enable_ipv6(forwarding::IPV6_SETTINGS.as_ref())?;
+    }
+    if !families.contains(&IpFamily::V4) {
+        return Ok(());
     }
     let forward = "/proc/sys/net/ipv4/ip_forward";
     std::fs::write(forward, "1").with_context(|| format!("cannot write {forward}"))
@@ -64,6 +73,7 @@ pub async fn keep(
     nodes: Arc<Informer<NodeView>>,
     name: String,
     port: Option<u16>,
+    masquerades_ipv6: bool,
     programs: NodePrograms,
     layout: NodeLayout,
 ) {
@@ -76,14 +86,9 @@ pub async fn keep(
     loop {
         let plan = NetworkPlan::new(&nodes.all(), &name, port);
         if let Some(plan) = plan.as_ref().filter(|_| plan != applied || Instant::now() >= next_at) {
-            let exempted = nat::exempt(&programs, "iptables", &plan.exemptions()).await;
-            let mut result = exempted.and(links::apply(&programs, plan).await);
-            if let Some(ipv6) = &plan.ipv6 {
-                let before = applied.as_ref().and_then(|applied| applied.ipv6.as_ref());
-                result = result.and(ipv6.apply(&programs, before).await);
-            }
-            let second_range = plan.ipv6.as_ref().map(|ipv6| ipv6.range);
-            let result = result.and(files::refresh_network(&layout, Some(plan.range), second_range));
+            let exempted = exempt(&programs, plan, masquerades_ipv6).await;
+            let result = exempted.and(links::apply(&programs, plan).await);
+            let result = result.and(files::refresh_network(&layout, &plan.ranges));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.
             failures = if result.is_ok() { 0 } else { failures + u64::from(applied.as_ref() == Some(plan)) };
@@ -99,11 +104,25 @@ pub async fn keep(
     }
 }
 
+/// Exempts packets to other pods from masquerading, and all of IPv6 unless `masquerades_ipv6`.
+async fn exempt(programs: &NodePrograms, plan: &NetworkPlan, masquerades_ipv6: bool) -> Result<()> {
+    let mut result = Ok(());
+    for range in &plan.ranges {
+        let family = IpFamily::of_range(range);
+        let exemptions = match family {
+            IpFamily::V6 if !masquerades_ipv6 => [Exemption { source: range.to_string(), destination: None }].into(),
+            _ => plan.exemptions(range),
+        };
+        result = result.and(nat::exempt(programs, family.choose("iptables", "ip6tables"), &exemptions).await);
+    }
+    result
+}
+
 /// Sends a packet through VXLAN to each node. A NAT lets their packets in only as answers.
 async fn keep_alive(plan: &NetworkPlan) {
-    let Ok(socket) = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await else { return };
-    for range in plan.tunnels.keys() {
+    let Ok(socket) = UdpSocket::bind((IpFamily::V4.unspecified(), 0)).await else { return };
+    for range in plan.tunnels.keys().filter(|range| range.addr().is_ipv4()) {
         // The next one follows soon.
-        let _ = socket.send_to(&[], (IpAddr::V4(range.network()), DISCARD)).await;
+        let _ = socket.send_to(&[], (range.network(), DISCARD)).await;
     }
 }

@@ -19,15 +19,17 @@ const KUBELET_CHAINS: [&str; 3] = ["KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Exemption {
     pub source: String,
-    pub destination: String,
+    /// `None` for all.
+    pub destination: Option<String>,
 }
 
 impl Exemption {
     /// The arguments of its rule, in the order in which `iptables` lists them.
     fn rule(&self) -> Vec<String> {
-        let ranges = ["POSTROUTING", "-s", &self.source, "-d", &self.destination];
+        let destination = self.destination.iter().flat_map(|range| ["-d", range]);
+        let ranges = ["POSTROUTING", "-s", &self.source].into_iter().chain(destination);
         let rest = ["-m", "mark", "!", "--mark", PROXY_MARK, "-m", "comment", "--comment", EXEMPTION, "-j", "ACCEPT"];
-        ranges.into_iter().chain(rest).map(String::from).collect()
+        ranges.chain(rest).map(String::from).collect()
     }
 }
 
@@ -58,16 +60,10 @@ fn exemption_changes(listing: &str, wanted: &BTreeSet<Exemption>) -> Vec<Vec<Str
 /// # Errors
 /// `iptables` fails.
 pub async fn remove(programs: &NodePrograms) -> Result<()> {
-    exempt(programs, "iptables", &BTreeSet::new()).await?;
-    let rules = iptables(programs, &["--list-rules"]).await?;
-    let (own, chains) = own_rules(&rules);
-    for rule in own {
-        let arguments: Vec<&str> = ["--delete"].into_iter().chain(rule.iter().map(String::as_str)).collect();
-        iptables(programs, &arguments).await?;
-    }
-    for chain in chains {
-        iptables(programs, &["--flush", &chain]).await?;
-        iptables(programs, &["--delete-chain", &chain]).await?;
+    remove_with(programs, "iptables").await?;
+    // The machine may lack IPv6, or NAT for it.
+    if in_table(programs, "ip6tables", &["--list-rules", "POSTROUTING"]).await.is_ok() {
+        remove_with(programs, "ip6tables").await?;
     }
     for program in ["iptables", "ip6tables"] {
         for table in ["filter", "mangle", "nat"] {
@@ -77,8 +73,19 @@ pub async fn remove(programs: &NodePrograms) -> Result<()> {
     Ok(())
 }
 
-async fn iptables(programs: &NodePrograms, arguments: &[&str]) -> Result<String> {
-    in_table(programs, "iptables", arguments).await
+async fn remove_with(programs: &NodePrograms, program: &str) -> Result<()> {
+    exempt(programs, program, &BTreeSet::new()).await?;
+    let rules = in_table(programs, program, &["--list-rules"]).await?;
+    let (own, chains) = own_rules(&rules);
+    for rule in own {
+        let arguments: Vec<&str> = ["--delete"].into_iter().chain(rule.iter().map(String::as_str)).collect();
+        in_table(programs, program, &arguments).await?;
+    }
+    for chain in chains {
+        in_table(programs, program, &["--flush", &chain]).await?;
+        in_table(programs, program, &["--delete-chain", &chain]).await?;
+    }
+    Ok(())
 }
 
 async fn in_table(programs: &NodePrograms, program: &str, arguments: &[&str]) -> Result<String> {
@@ -140,7 +147,7 @@ mod tests {
              -A POSTROUTING -s 10.112.0.0/24 -d 10.112.2.0/24 {rest}\n\
              -A POSTROUTING -s 172.17.0.0/16 -j MASQUERADE\n"
         );
-        let exemption = |range: &str| Exemption { source: "10.112.0.0/24".into(), destination: range.into() };
+        let exemption = |range: &str| Exemption { source: "10.112.0.0/24".into(), destination: Some(range.into()) };
         let changes = exemption_changes(&listing, &["10.112.2.0/24", "10.112.3.0/24"].map(exemption).into());
         let changes: Vec<_> = changes.iter().map(|call| (call[0].as_str(), call[5].as_str())).collect();
         assert_eq!(changes, [("--delete", "10.112.1.0/24"), ("--insert", "10.112.3.0/24")]);

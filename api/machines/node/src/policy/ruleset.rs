@@ -6,14 +6,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Display;
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use kelson_common::cidr::{self, IpNet, Ipv4Net};
+use kelson_common::cidr::{self, IpNet};
 use kelson_wire::kube::meta::StringMap;
 
 use super::view::{IpBlock, Namespace, Peer, Pod, Policy, PolicyPort, PortReference, Rule};
 use crate::files::BRIDGE;
+use crate::network::addresses::IpFamily;
+
+/// IPv6's counterpart of ARP, which passes the same hooks as other packets. The hop limit keeps it on the bridge.
+const NEIGHBOUR_DISCOVERY: &str = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255 accept";
 
 /// The objects of a cluster, in any order.
 #[derive(Default)]
@@ -41,23 +45,23 @@ const DIRECTIONS: [Direction; 2] = [
         name: "Egress",
         rules: |policy| &policy.spec.egress,
         link: "iifname",
-        own: "ip saddr",
-        peer: "ip daddr",
+        own: "saddr",
+        peer: "daddr",
         hooks: &["forward", "input"],
     },
     Direction {
         name: "Ingress",
         rules: |policy| &policy.spec.ingress,
         link: "oifname",
-        own: "ip daddr",
-        peer: "ip saddr",
+        own: "daddr",
+        peer: "saddr",
         hooks: &["forward"],
     },
 ];
 
 struct Compiler<'a> {
-    /// The pods of the cluster that have an address.
-    pods: BTreeMap<Ipv4Addr, &'a Pod>,
+    /// The pods of the cluster, under each of their addresses.
+    pods: BTreeMap<IpAddr, &'a Pod>,
     /// The pods of this node, also those without one.
     local: Vec<&'a Pod>,
     namespaces: HashMap<&'a str, &'a StringMap>,
@@ -74,7 +78,7 @@ pub fn chains(mut snapshot: Snapshot, node: &str) -> String {
     });
     let pods = || snapshot.pods.iter().map(|pod| &**pod).filter(|pod| pod.is_in_network());
     let mut compiler = Compiler {
-        pods: pods().filter_map(|pod| Some((pod.address()?, pod))).collect(),
+        pods: pods().flat_map(|pod| pod.addresses().map(move |address| (address, pod))).collect(),
         local: pods().filter(|pod| pod.spec.node_name == node).collect(),
         namespaces: snapshot.namespaces.iter().map(|one| (&*one.metadata.name, &one.metadata.labels)).collect(),
         node,
@@ -94,6 +98,16 @@ fn selects(policy: &Policy, pod: &Pod) -> bool {
 fn set(elements: impl IntoIterator<Item = impl Display>) -> Option<String> {
     let elements: Vec<String> = elements.into_iter().map(|element| element.to_string()).collect();
     (!elements.is_empty()).then(|| format!("{{ {} }}", elements.join(", ")))
+}
+
+/// For each family that has elements: `expression` on its header, and their set. An element is an address and a suffix.
+fn by_family(expression: &str, elements: &[(IpAddr, String)]) -> Vec<String> {
+    let condition = |family: IpFamily| {
+        let own = elements.iter().filter(|(address, _)| IpFamily::of(*address) == family);
+        let own = set(own.map(|(address, suffix)| format!("{address}{suffix}")))?;
+        Some(format!("{} {expression} {own}", family.keyword()))
+    };
+    IpFamily::BOTH.into_iter().filter_map(condition).collect()
 }
 
 impl Compiler<'_> {
@@ -123,20 +137,24 @@ impl Compiler<'_> {
             let selecting = policies.iter().enumerate().filter(|(_, policy)| selects(policy, pod));
             let mut rules: Vec<String> = selecting.map(|(number, _)| format!("jump {name}_policy_{number}")).collect();
             if rules.is_empty() {
-                verdicts.push(format!("{address} : accept"));
+                verdicts.push((address, " : accept".into()));
                 continue;
             }
             // A pod reaches itself, also through a Service.
-            rules.extend([format!("{peer} {address} accept"), "drop".into()]);
-            let chain = format!("{name}_pod_{:08x}", address.to_bits());
+            rules.extend([format!("{} {peer} {address} accept", IpFamily::of(address).keyword()), "drop".into()]);
+            let chain = match address {
+                IpAddr::V4(address) => format!("{name}_pod_{:08x}", address.to_bits()),
+                IpAddr::V6(address) => format!("{name}_pod_{:032x}", address.to_bits()),
+            };
             self.chain(&chain, rules);
-            verdicts.push(format!("{address} : goto {chain}"));
+            verdicts.push((address, format!(" : goto {chain}")));
         }
-        // An unknown address may be that of an isolated pod whose status lacks it yet. IPv6 is dropped as well, because
-        // pods on the bridge have link-local addresses.
-        let known = set(verdicts).map(|verdicts| format!("{own} vmap {verdicts}"));
-        let rules = [Some("ct state established,related accept".into()), known, Some("drop".into())];
-        self.chain(name, rules.into_iter().flatten());
+        let mut rules = vec!["ct state established,related accept".into()];
+        rules.extend(self.pods.keys().any(IpAddr::is_ipv6).then(|| NEIGHBOUR_DISCOVERY.into()));
+        rules.extend(by_family(&format!("{own} vmap"), &verdicts));
+        // An unknown address may be that of an isolated pod whose status lacks it yet, or its link-local one.
+        rules.push("drop".into());
+        self.chain(name, rules);
         for hook in direction.hooks {
             let head = format!("type filter hook {hook} priority filter - 1;");
             self.chain(&format!("{name}_{hook}"), [head, format!("{link} \"{BRIDGE}\" goto {name}")]);
@@ -154,7 +172,7 @@ impl Compiler<'_> {
                     "Ingress" => pod.spec.node_name == self.node && selects(policy, pod),
                     _ => true,
                 };
-                let ports: Vec<_> = rule.ports.iter().filter_map(|port| self.port(port, is_destination)).collect();
+                let ports: Vec<_> = rule.ports.iter().flat_map(|port| self.port(port, is_destination)).collect();
                 self.chain(&chain, ports.into_iter().map(|port| format!("{port} accept")));
                 verdict = format!("jump {chain}");
             }
@@ -163,8 +181,9 @@ impl Compiler<'_> {
                 continue;
             }
             let is_peer = |pod: &Pod| rule.peers.iter().any(|peer| self.is_peer(peer, policy, pod));
-            let addresses = set(self.pods.iter().filter(|(_, pod)| is_peer(pod)).map(|(address, _)| address));
-            lines.extend(addresses.map(|addresses| format!("{} {addresses} {verdict}", direction.peer)));
+            let peers = self.pods.iter().filter(|(_, pod)| is_peer(pod)).map(|(address, _)| (*address, String::new()));
+            let conditions = by_family(direction.peer, &Vec::from_iter(peers));
+            lines.extend(conditions.iter().map(|condition| format!("{condition} {verdict}")));
             let blocks = rule.peers.iter().filter_map(|peer| block(direction.peer, peer.ip_block.as_ref()?));
             lines.extend(blocks.map(|block| format!("{block} {verdict}")));
         }
@@ -180,33 +199,33 @@ impl Compiler<'_> {
         is_in_scope && peer.pod_selector.as_ref().is_none_or(|selector| selector.matches(&pod.metadata.labels))
     }
 
-    /// The condition for a port; `None` if no packet can meet it.
-    fn port(&self, port: &PolicyPort, is_destination: impl Fn(&Pod) -> bool) -> Option<String> {
+    /// The conditions for a port, of which a packet must meet one.
+    fn port(&self, port: &PolicyPort, is_destination: impl Fn(&Pod) -> bool) -> Vec<String> {
         let protocol = port.protocol.keyword();
-        Some(match &port.port {
-            None => format!("meta l4proto {protocol}"),
+        match &port.port {
+            None => vec![format!("meta l4proto {protocol}")],
             Some(PortReference::Number(first)) => match port.end_port.filter(|last| last > first) {
-                Some(last) => format!("{protocol} dport {first}-{last}"),
-                None => format!("{protocol} dport {first}"),
+                Some(last) => vec![format!("{protocol} dport {first}-{last}")],
+                None => vec![format!("{protocol} dport {first}")],
             },
             Some(PortReference::Name(name)) => {
                 let pods = self.pods.iter().filter(|(_, pod)| is_destination(pod));
-                let pairs = pods.filter_map(|(ip, pod)| Some(format!("{ip} . {}", pod.port(name, port.protocol)?)));
-                format!("ip daddr . {protocol} dport {}", set(pairs)?)
+                let pairs = pods.filter_map(|(ip, pod)| Some((*ip, format!(" . {}", pod.port(name, port.protocol)?))));
+                by_family(&format!("daddr . {protocol} dport"), &Vec::from_iter(pairs))
             }
-        })
+        }
     }
 }
 
-/// The condition for an `ipBlock`; `None` for one of IPv6, or with a range that cannot be read.
+/// The condition for an `ipBlock`; `None` if a range cannot be read or has another family than the block.
 fn block(field: &str, block: &IpBlock) -> Option<String> {
-    let parse = |text: &String| match cidr::parse_sloppy(text)? {
-        IpNet::V4(range) => Some(range.trunc()),
-        IpNet::V6(_) => None,
-    };
-    let range = parse(&block.cidr)?;
-    let excepted: Vec<Ipv4Net> = block.except.iter().map(parse).collect::<Option<_>>()?;
+    let range = cidr::parse_sloppy(&block.cidr)?.trunc();
+    let family = IpFamily::of_range(&range);
+    let parse = |text: &String| Some(cidr::parse_sloppy(text)?.trunc()).filter(|one| IpFamily::of_range(one) == family);
+    let excepted: Vec<IpNet> = block.except.iter().map(parse).collect::<Option<_>>()?;
     // The ranges of a set must not overlap.
-    let excepted = set(BTreeSet::from_iter(Ipv4Net::aggregate(&excepted)));
-    Some(format!("{field} {range}{}", excepted.map(|set| format!(" {field} != {set}")).unwrap_or_default()))
+    let excepted = set(BTreeSet::from_iter(IpNet::aggregate(&excepted)));
+    let field = format!("{} {field}", family.keyword());
+    let excepted = excepted.map(|set| format!(" {field} != {set}")).unwrap_or_default();
+    Some(format!("{field} {range}{excepted}"))
 }

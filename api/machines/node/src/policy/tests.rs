@@ -77,7 +77,10 @@ fn peers_are_those_of_the_api() {
         ),
         (json!([{"podSelector": other}]), &[]),
         (json!([{"ipBlock": block}]), &["ip saddr 10.0.0.0/8 ip saddr != { 10.1.0.0/16 } accept"]),
-        (json!([{"ipBlock": {"cidr": "::/0"}}]), &[]),
+        (
+            json!([{"ipBlock": {"cidr": "::/0", "except": ["fd00::1/8"]}}]),
+            &["ip6 saddr ::/0 ip6 saddr != { fd00::/8 } accept"],
+        ),
     ] {
         assert_eq!(chain(&compiled(pods(), "Ingress", json!([{"from": peers}])), "Ingress_policy_0"), expected);
     }
@@ -97,4 +100,23 @@ fn ports_are_numbers_ranges_or_names_at_the_destination() {
         assert_eq!(chain(&text, &format!("{kind}_policy_0")), [format!("jump {kind}_policy_0_ports_0")]);
         assert_eq!(chain(&text, &format!("{kind}_policy_0_ports_0")), [&fixed[..], &[named.as_str()]].concat());
     }
+}
+
+#[test]
+fn both_addresses_of_a_dual_stack_pod_are_isolated_and_are_peers() {
+    let dual = |key: &str, number: u16| {
+        let mut pod = pod(key, number);
+        pod["status"]["podIPs"].as_array_mut().unwrap().push(json!({"ip": format!("fd00::{number}")}));
+        pod
+    };
+    let rules = json!([{"from": [{"podSelector": {"matchLabels": {"app": "web"}}}], "ports": [{"port": "http"}]}]);
+    let text = compiled(vec![dual("shop/db", 1), dual("shop/web", 4)], "Ingress", rules);
+
+    let own = "Ingress_pod_fd000000000000000000000000000001";
+    assert!(chain(&text, "Ingress")[1].contains("nd-neighbor-solicit"));
+    assert_eq!(chain(&text, "Ingress")[3..], [&format!("ip6 daddr vmap {{ fd00::1 : goto {own} }}"), "drop"]);
+    assert_eq!(chain(&text, own), ["jump Ingress_policy_0", "ip6 saddr fd00::1 accept", "drop"]);
+    let peers = ["ip saddr { 10.0.0.4 }", "ip6 saddr { fd00::4 }"];
+    assert_eq!(chain(&text, "Ingress_policy_0"), peers.map(|peer| format!("{peer} jump Ingress_policy_0_ports_0")));
+    assert_eq!(chain(&text, "Ingress_policy_0_ports_0")[1], "ip6 daddr . tcp dport { fd00::1 . 8001 } accept");
 }

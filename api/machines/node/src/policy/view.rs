@@ -1,6 +1,6 @@
 //! What the enforcement of policies reads of NetworkPolicies, Pods and Namespaces.
 
-use std::net::Ipv4Addr;
+use std::net::IpAddr;
 
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{LabelSelector, ObjectMeta};
@@ -154,8 +154,8 @@ impl Pod {
         !self.spec.host_network && !matches!(self.status.phase.as_str(), "Succeeded" | "Failed")
     }
 
-    pub fn address(&self) -> Option<Ipv4Addr> {
-        self.status.addresses.iter().find_map(|address| address.ip.parse().ok())
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.status.addresses.iter().filter_map(|address| address.ip.parse().ok())
     }
 
     /// The number of a named port of its containers and sidecars.

@@ -218,9 +218,8 @@ impl TunnelServer {
 /// The node that has an address. Pod ranges come first, because the controllers assign them. Admission keeps a kubelet
 /// from the address of another node. If two have got one at the same time, a Ready one comes first, and then the older.
 pub(super) fn owner(nodes: &[Arc<NodeView>], address: IpAddr) -> Option<Arc<str>> {
-    let has_pod =
-        |node: &NodeView| matches!((node.pod_range(), address), (Some(range), IpAddr::V4(ip)) if range.contains(&ip));
-    let owners = nodes.iter().filter(|node| has_pod(node) || node.address() == Some(address));
+    let has_pod = |node: &NodeView| node.pod_ranges().any(|range| range.contains(&address));
+    let owners = nodes.iter().filter(|node| has_pod(node) || node.addresses().any(|own| own == address));
     let first = owners
         .min_by_key(|node| (!has_pod(node), node.not_ready().is_some(), node.metadata.creation_timestamp.clone()));
     first.map(|node| node.metadata.name.clone())

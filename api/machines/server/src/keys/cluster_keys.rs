@@ -15,7 +15,9 @@ use super::random::{random, random_hex};
 /// Beginning of the credential in a token for servers.
 pub const SERVER_CREDENTIAL: &str = "server:";
 /// Format of [`ClusterKeys`]. It grows only with a change that older servers cannot ignore.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
+/// The format of a cluster without IPv6, which older servers can run.
+const IPV4_FORMAT: u32 = 1;
 
 /// The authorities of a cluster. Each has one purpose, so that a certificate for a user or a node is of no use as that
 /// of an API server, a proxy or a store member.
@@ -149,7 +151,7 @@ impl ClusterKeys {
     /// The keys of a new cluster.
     pub fn generate(settings: ClusterSettings, now: SystemTime) -> Result<ClusterKeys> {
         Ok(ClusterKeys {
-            format: FORMAT,
+            format: if settings.has_ipv6() { FORMAT } else { IPV4_FORMAT },
             generation: 1,
             cluster_id: random_hex::<8>()?,
             settings,

@@ -82,7 +82,7 @@ fn controllers_config(options: &ServerOptions, keys: &ClusterKeys) -> Config {
         approve_kubelet_serving: true,
         service_account_key: Some(PrivateKeyPem(keys.service_account_key.clone())),
         allocate_node_cidrs: true,
-        cluster_cidrs: vec![keys.settings.cluster_cidr.clone()],
+        cluster_cidrs: keys.settings.cluster_cidr.split(',').map(String::from).collect(),
         service_cidr: Some(keys.settings.service_cidr.clone()),
         ..options.controllers.clone()
     }

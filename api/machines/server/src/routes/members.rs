@@ -39,6 +39,7 @@ pub async fn add(context: &ServerContext, request: &JoinRequest) -> Result<JoinR
     // The read also brings the membership up to date.
     let keys = context.records.keys().await?.keys;
     keys.settings.check_ranges(settings).map_err(|error| Refusal::conflict(error.to_string()))?;
+    keys.settings.check_advertised(peer_address.ip()).map_err(|error| Refusal::conflict(error.to_string()))?;
     if !settings.disabled.is_empty() && settings.disabled != keys.settings.disabled {
         let own = keys.settings.disabled.join(",");
         return Err(Refusal::conflict(format!("the cluster has --disable={own}: use the same, or omit the flag")));

@@ -78,6 +78,7 @@ impl Routes {
             }
             (Method::POST, NODES_PATH, Some(name)) => {
                 let user = require(user, AUTHENTICATED)?;
+                nodes::check_families(context, request.headers())?;
                 json(&nodes::claim(context, user, name, &read_body(request).await?).await?)
             }
             (Method::GET, METRICS_PATH, None) => self.metrics(require(user, AUTHENTICATED)?).await,

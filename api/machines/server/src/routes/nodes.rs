@@ -3,11 +3,11 @@
 //! A Secret has the hash of the machine's password, and its [`Enrollment`]. The name is released when that ends: with
 //! the join token until the Node is registered, and with the Node from then on.
 
-use std::net::IpAddr;
 use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
 use kelson_kube::{Enrollment, User};
+use kelson_node::addresses::IPV6_HEADER;
 use kelson_node::credentials::{JOINING_GROUP, SERVERS_GROUP};
 use kelson_node::objects::NodeView;
 use kelson_node::password::{NameClaim, NameGrant};
@@ -78,6 +78,16 @@ fn decide(credential: Credential, hash: &str, node: Option<&ObjectMeta>, secret:
         _ if is_own_server => Verdict::Write,
         _ => Verdict::Refuse,
     }
+}
+
+/// Refuses a node of a release without IPv6 in a cluster with it. Its pods would be Ready and out of reach.
+pub fn check_families(context: &ServerContext, headers: &http::HeaderMap) -> Result<(), Refusal> {
+    if context.keys().settings.has_ipv6() && !headers.contains_key(IPV6_HEADER) {
+        return Err(Refusal::conflict(
+            "the cluster has IPv6, which this release of Kelson lacks: upgrade this machine",
+        ));
+    }
+    Ok(())
 }
 
 /// Binds `name` to the password of the claim, unless another machine has the name or the address.
@@ -190,9 +200,8 @@ async fn metadata(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Re
 async fn check_address(client: &Client, name: &str, claim: &NameClaim) -> Result<(), Refusal> {
     let nodes = client.list::<NodeView>(&Gvr::NODES, "", &ListParams::default()).await?.items;
     let address = claim.address;
-    let has_pod =
-        |node: &NodeView| matches!((node.pod_range(), address), (Some(range), IpAddr::V4(ip)) if range.contains(&ip));
-    let holders = nodes.iter().filter(|node| node.address() == Some(address) || has_pod(node));
+    let has_pod = |node: &NodeView| node.pod_ranges().any(|range| range.contains(&address));
+    let holders = nodes.iter().filter(|node| node.addresses().any(|own| own == address) || has_pod(node));
     let mut names = holders.map(|node| &*node.metadata.name);
     match names.find(|other| *other != name) {
         None => Ok(()),

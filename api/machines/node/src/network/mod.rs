@@ -86,8 +86,8 @@ pub async fn keep(
     loop {
         let plan = NetworkPlan::new(&nodes.all(), &name, port);
         if let Some(plan) = plan.as_ref().filter(|_| plan != applied || Instant::now() >= next_at) {
-            let exempted = exempt(&programs, plan, masquerades_ipv6).await;
-            let result = exempted.and(links::apply(&programs, plan).await);
+            let translated = write_nat(&programs, plan, masquerades_ipv6).await;
+            let result = translated.and(links::apply(&programs, plan).await);
             let result = result.and(files::refresh_network(&layout, &plan.ranges));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.
@@ -104,8 +104,8 @@ pub async fn keep(
     }
 }
 
-/// Exempts packets to other pods from masquerading, and all of IPv6 unless `masquerades_ipv6`.
-async fn exempt(programs: &NodePrograms, plan: &NetworkPlan, masquerades_ipv6: bool) -> Result<()> {
+/// Masquerades the packets of pods, except those to other pods, and those of IPv6 unless `masquerades_ipv6`.
+async fn write_nat(programs: &NodePrograms, plan: &NetworkPlan, masquerades_ipv6: bool) -> Result<()> {
     let mut result = Ok(());
     for range in &plan.ranges {
         let family = IpFamily::of_range(range);
@@ -113,7 +113,9 @@ async fn exempt(programs: &NodePrograms, plan: &NetworkPlan, masquerades_ipv6: b
             IpFamily::V6 if !masquerades_ipv6 => [Exemption { source: range.to_string(), destination: None }].into(),
             _ => plan.exemptions(range),
         };
-        result = result.and(nat::exempt(programs, family.choose("iptables", "ip6tables"), &exemptions).await);
+        let program = family.choose("iptables", "ip6tables");
+        result = result.and(nat::exempt(programs, program, &exemptions).await);
+        result = result.and(nat::masquerade(programs, program, Some(&range.to_string())).await);
     }
     result
 }

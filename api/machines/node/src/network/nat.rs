@@ -6,11 +6,13 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 
-use crate::files::NETWORK;
+use crate::files::{BRIDGE, NETWORK};
 use crate::programs::NodePrograms;
 
 /// Comment of the rules that exempt packets from masquerading.
 const EXEMPTION: &str = "kelson: pods of another node";
+/// Comment of the rule that masquerades all other packets.
+const MASQUERADE: &str = "kelson: packets that leave the cluster";
 /// The mark with which kube-proxy requests masquerading. Such packets are not exempted.
 const PROXY_MARK: &str = "0x4000/0x4000";
 const KUBELET_CHAINS: [&str; 3] = ["KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY"];
@@ -45,6 +47,27 @@ pub async fn exempt(programs: &NodePrograms, program: &str, wanted: &BTreeSet<Ex
     Ok(())
 }
 
+/// Masquerades the packets from `range` that leave the node and are not exempted; `None` removes the rule. The plugins
+/// write their rules only once, so running pods would lose the outside when a firewall reloads.
+///
+/// # Errors
+/// `iptables` fails.
+pub async fn masquerade(programs: &NodePrograms, program: &str, range: Option<&str>) -> Result<()> {
+    let listing = in_table(programs, program, &["--list-rules", "POSTROUTING"]).await?;
+    let mut missing = range;
+    for rule in listed_rules(&listing).filter(|rule| rule.iter().any(|word| word == MASQUERADE)) {
+        if missing.take_if(|range| rule.iter().any(|word| word == *range)).is_none() {
+            let arguments: Vec<&str> = ["--delete"].into_iter().chain(rule.iter().map(String::as_str)).collect();
+            in_table(programs, program, &arguments).await?;
+        }
+    }
+
+    let Some(range) = missing else { return Ok(()) };
+    let packets = ["--append", "POSTROUTING", "-s", range, "!", "-d", range, "!", "-o", BRIDGE];
+    let target = ["-m", "comment", "--comment", MASQUERADE, "-j", "MASQUERADE"];
+    in_table(programs, program, &[&packets[..], &target].concat()).await.map(drop)
+}
+
 /// The arguments of each call of `iptables` that leads from the listed exemptions to the wanted ones.
 fn exemption_changes(listing: &str, wanted: &BTreeSet<Exemption>) -> Vec<Vec<String>> {
     let present: BTreeSet<_> = listed_rules(listing).filter(|rule| rule.iter().any(|word| word == EXEMPTION)).collect();
@@ -75,6 +98,7 @@ pub async fn remove(programs: &NodePrograms) -> Result<()> {
 
 async fn remove_with(programs: &NodePrograms, program: &str) -> Result<()> {
     exempt(programs, program, &BTreeSet::new()).await?;
+    masquerade(programs, program, None).await?;
     let rules = in_table(programs, program, &["--list-rules"]).await?;
     let (own, chains) = own_rules(&rules);
     for rule in own {

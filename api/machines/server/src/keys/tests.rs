@@ -99,7 +99,7 @@ fn fields_of_a_newer_release_survive_and_its_format_is_refused() {
     let decode = |value: &Value| ClusterKeys::decode(value.to_string().as_bytes());
     value["later"] = json!([1]);
     assert_eq!(serde_json::to_value(decode(&value).unwrap().successor()).unwrap()["later"], json!([1]));
-    value["format"] = json!(2);
+    value["format"] = json!(u32::MAX);
     assert!(decode(&value).err().unwrap().to_string().contains("upgrade this server"));
 }
 

@@ -262,6 +262,12 @@ workers: build peers ## workers of `kelson server` on routed networks and behind
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/workers.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/workers" --kubectl "$(KUBECTL)"
 
+.PHONY: ipv6
+ipv6: build peers ## a server and a worker with only IPv6, or with ARGS="--families IPv6,IPv4 --upstream", as root
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns \
+		$(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
+	@tests/suites/ipv6.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/ipv6" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: high-availability
 high-availability: build peers ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns

@@ -63,7 +63,8 @@ pub struct ServerFlags {
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
     service_cidr: Vec<IpNet>,
     /// Part to switch off in the whole cluster, in favour of your own.
-    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PossibleValuesParser::new(PARTS))]
+    #[arg(long, value_name = "PART", value_delimiter = ',')]
+    #[arg(value_parser = PossibleValuesParser::new(PARTS.into_iter().chain(["ipv6-masquerade"])))]
     disable: Vec<String>,
     /// Life of the certificates of servers, kubelets and the administrator; at least 2m. All are renewed while running.
     #[arg(long, default_value = "8760h", value_name = "DURATION", value_parser = interval::parse)]

@@ -47,6 +47,7 @@ pub use leave::{leave, stop, uninstall};
 pub use lifecycle::places::{KUBELET_ROOT, installed_node};
 pub use lifecycle::tree::delete_unmounted;
 pub use machine::{NodeMachine, is_node_name};
+pub use network::addresses;
 pub use node::RealNode;
 pub use overrides::ProgramOverrides;
 pub use policy::AGENT_ROLE;

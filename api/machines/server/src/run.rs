@@ -179,6 +179,7 @@ async fn run_member(
     relocation::check_not_copied(options, record).await?;
     let keys = Arc::new(options.data_dir.keys()?);
     keys.settings.check_ranges(&options.named_settings())?;
+    keys.settings.check_advertised(options.advertise)?;
     let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));
     let mut tasks = TaskGroups::default();
     let node = member::open(options, record, listener, &mut tasks.store).await?;

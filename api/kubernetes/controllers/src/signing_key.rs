@@ -1,4 +1,4 @@
-//! Private keys that sign certificates and service account tokens: ECDSA with P-256, and RSA.
+//! Private keys that sign certificates and service account tokens: ECDSA with P-256 or P-384, and RSA.
 
 use kelson_common::tls::TlsError;
 use kelson_common::tls::jws::{self, JwsPrivateKey, SignatureAlgorithm};
@@ -11,6 +11,7 @@ use yasna::models::ObjectIdentifier;
 use crate::error::Error;
 
 const ECDSA_WITH_SHA256: &[u64] = &[1, 2, 840, 10045, 4, 3, 2];
+const ECDSA_WITH_SHA384: &[u64] = &[1, 2, 840, 10045, 4, 3, 3];
 const SHA256_WITH_RSA: &[u64] = &[1, 2, 840, 113549, 1, 1, 11];
 
 /// Private key. It is never logged.
@@ -25,8 +26,8 @@ impl SigningKey {
         let invalid = |reason: &str| Error::Invalid(format!("signing key: {reason}"));
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| invalid("no private key in PEM format"))?;
         let read = |name| JwsPrivateKey::for_algorithm(&key, SignatureAlgorithm::named(name)?).ok()?;
-        let key = read("ES256").or_else(|| read("RS256"));
-        key.map(SigningKey).ok_or_else(|| invalid("neither ECDSA with P-256 nor RSA with at least 2048 bits"))
+        let key = read("ES256").or_else(|| read("ES384")).or_else(|| read("RS256"));
+        key.map(SigningKey).ok_or_else(|| invalid("neither ECDSA with P-256 or P-384 nor RSA with at least 2048 bits"))
     }
 
     /// Returns the signature of a certificate.
@@ -44,6 +45,7 @@ impl SigningKey {
     pub(crate) fn write_certificate_algorithm(&self, writer: DERWriter<'_>) {
         writer.write_sequence(|writer| match self.0.public().algorithm() {
             "ES256" => writer.next().write_oid(&oid(ECDSA_WITH_SHA256)),
+            "ES384" => writer.next().write_oid(&oid(ECDSA_WITH_SHA384)),
             _ => {
                 writer.next().write_oid(&oid(SHA256_WITH_RSA));
                 writer.next().write_null();

@@ -273,6 +273,11 @@ high-availability: build peers ## three servers and two workers with real contai
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" $(ARGS)
 
+.PHONY: soak
+soak: compile peers ## that cluster for an hour under pod churn and random faults, as root: make soak ARGS="--seed 1"
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@tests/suites/soak.py "$(PROGRAM)" "$(PEERS)" "$(CACHE)/soak" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: differential integration envtest-suites operators suites-test
 differential: build ## random requests to Kelson and to kube-apiserver: make differential KUBERNETES=1.34 ARGS="--seeds 10000"
 	@$(BUILD_VERSION) kube-apiserver

@@ -368,6 +368,7 @@ manual: ## builds the manual into the cache, and checks its links
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"
 	@"$(CACHE)/lint/bin/python" -B api/kubernetes/schema/generate
+	@"$(CACHE)/lint/bin/python" -B api/machines/addons/generate.py
 
 share-target:
 	@bash .ci/share-target "$(CARGO_TARGET_DIR)"

@@ -11,7 +11,7 @@ use clap::builder::PossibleValuesParser;
 use kelson_common::cidr::{self, Ipv4Net};
 use kelson_common::umask;
 use kelson_kube::KubernetesVersion;
-use kelson_node::discovery::PARTS;
+use kelson_node::discovery::ALL_PARTS;
 use kelson_server::{
     ComponentFeatures, DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, VersionOptions,
     wait_for_address,
@@ -61,7 +61,7 @@ pub struct ServerFlags {
     #[arg(long, value_name = "CIDR", value_parser = range)]
     service_cidr: Option<Ipv4Net>,
     /// Part to switch off in the whole cluster, in favour of your own.
-    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PossibleValuesParser::new(PARTS))]
+    #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PossibleValuesParser::new(ALL_PARTS))]
     disable: Vec<String>,
     /// Life of the certificates of servers, kubelets and the administrator; at least 2m. All are renewed while running.
     #[arg(long, default_value = "8760h", value_name = "DURATION", value_parser = interval::parse)]

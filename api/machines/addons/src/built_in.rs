@@ -38,17 +38,27 @@ pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
     ];
     let mut manifests = Vec::new();
     for (name, _, text) in parts.into_iter().filter(|(_, is_enabled, _)| *is_enabled) {
+        manifests.extend(parse(name, text, info)?);
+    }
+    Ok(manifests)
+}
+
+/// The documents of the part `name`. Deployments lose their `replicas`, which [`add_replica`] sets.
+///
+/// # Errors
+/// One is malformed.
+pub fn parse(name: &str, text: &str, info: &ClusterInfo) -> Result<Vec<Manifest>> {
+    let mut manifests = Vec::new();
         for document in text.split("\n---\n") {
             let mut object = yaml::to_json(document.as_bytes())?.value;
             if Deployment::of(&object).spec().replicas().is_some() {
                 let spec = Deployment::of_mut(&mut object).spec_mut();
                 spec.set_replicas(None::<i64>);
-                // CoreDNS reads the CA only at its start, so its pods are replaced with the CA.
+                // CoreDNS and Traefik read the CA only at their start, so their pods are replaced with the CA.
                 let annotations = json!({"kelson.dev/ca": hash(&info.ca_bundle)});
                 *spec.template_mut().metadata_mut().annotations_mut() = annotations.into();
             }
             manifests.push(Manifest { file: name.into(), object });
-        }
     }
     Ok(manifests)
 }
@@ -57,17 +67,22 @@ pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
 pub async fn replicate_dns(client: &Client, nodes: &Informer<NodeView>) {
     let changes = Changes::default();
     changes.follow(nodes);
-    let is_usable = |node: &NodeView| node.is_real() && node.not_ready().is_none() && node.is_untainted();
-    while nodes.all().iter().filter(|node| is_usable(node)).count() < 2 || add_replica(client).await.is_err() {
+    while !has_two_usable(nodes) || add_replica(client, "coredns").await.is_err() {
         changes.next(RETRY).await;
     }
 }
 
-async fn add_replica(client: &Client) -> Result<()> {
-    let deployment: Deployment = client.get(&Gvr::DEPLOYMENTS, "kube-system", "coredns").await?;
+/// Whether two replicas can run on different nodes.
+pub fn has_two_usable(nodes: &Informer<NodeView>) -> bool {
+    nodes.all().iter().filter(|node| node.is_real() && node.not_ready().is_none() && node.is_untainted()).count() > 1
+}
+
+/// Scales a Deployment in `kube-system` from one replica to two.
+pub async fn add_replica(client: &Client, name: &str) -> Result<()> {
+    let deployment: Deployment = client.get(&Gvr::DEPLOYMENTS, "kube-system", name).await?;
     if deployment.spec().replicas() == Some(1) {
         let patch = json!({"spec": {"replicas": 2}});
-        client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", "coredns", "scale", PatchKind::Merge, &patch).await?;
+        client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", name, "scale", PatchKind::Merge, &patch).await?;
     }
     Ok(())
 }

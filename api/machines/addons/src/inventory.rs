@@ -63,6 +63,15 @@ impl Inventory {
         Inventory { transport, name: name.into() }
     }
 
+    /// Repeats [`Inventory::sync`] until this is dropped.
+    pub async fn keep(&self, manifests: &[Manifest]) {
+        let mut failures = Failures::default();
+        loop {
+            let pause = failures.pause_after(self.sync(manifests).await);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
     /// Makes `manifests` the set.
     ///
     /// # Errors

@@ -1,10 +1,11 @@
-//! What workloads need from a cluster of real nodes: DNS, LoadBalancers, local volumes, and manifests from a folder.
+//! What workloads need from a cluster of real nodes: DNS, LoadBalancers, an ingress, local volumes, and manifests.
 //!
 //! [`run`] belongs on the leading server, and [`manifests::run`] on each one. The crate is a client of the public API.
 //! The parts that run on nodes are in `kelson_node`.
 
 mod apply;
 mod built_in;
+mod ingress;
 mod inventory;
 mod load_balancer;
 mod local_volumes;
@@ -43,18 +44,12 @@ async fn run_parts(admin: Arc<dyn Transport>, info: ClusterInfo, stop: Cancellat
     let objects = built_in::objects(&info)?;
     let client = Client::new(admin.clone(), "kelson-addons");
     let nodes = Informer::<NodeView>::new(Gvr::NODES);
-    let inventory = inventory::Inventory::new(admin, "kelson-addons");
-    let objects = async {
-        let mut failures = inventory::Failures::default();
-        loop {
-            let pause = failures.pause_after(inventory.sync(&objects).await);
-            tokio::time::sleep(pause).await;
-        }
-    };
+    let inventory = inventory::Inventory::new(admin.clone(), "kelson-addons");
     let all = async {
         tokio::join!(
             nodes.clone().run(client.clone()),
-            objects,
+            inventory.keep(&objects),
+            ingress::run(admin, &client, &nodes, &info),
             run_if(info.has("dns"), built_in::replicate_dns(&client, &nodes)),
             run_if(info.has("load-balancer"), load_balancer::run(&client, &nodes, &info)),
             run_if(info.has("local-storage"), local_volumes::run(&client, &nodes)),

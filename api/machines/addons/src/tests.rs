@@ -16,14 +16,14 @@ use crate::inventory::Inventory;
 use crate::local_volumes::{CLAIMS, CLASSES};
 use crate::manifests;
 
-struct Cluster {
+pub struct Cluster {
     _gateway: Gateway,
-    admin: Arc<dyn Transport>,
-    client: Client,
+    pub admin: Arc<dyn Transport>,
+    pub client: Client,
 }
 
 impl Cluster {
-    async fn start() -> Cluster {
+    pub async fn start() -> Cluster {
         let gateway = Gateway::start(Arc::new(ModelStore::default()), Config::default()).await.unwrap();
         let admin = gateway.transport(User::new("admin", &["system:masters"]));
         let cluster = Cluster { _gateway: gateway, client: Client::new(admin.clone(), "test"), admin };
@@ -34,7 +34,7 @@ impl Cluster {
     }
 
     /// `null` if the object does not exist.
-    async fn get(&self, resource: &Gvr, key: &str) -> Value {
+    pub async fn get(&self, resource: &Gvr, key: &str) -> Value {
         let (namespace, name) = key.split_once('/').unwrap_or(("default", key));
         match self.client.get(resource, namespace, name).await {
             Err(error) if error.is_not_found() => Value::Null,
@@ -42,11 +42,11 @@ impl Cluster {
         }
     }
 
-    async fn until(&self, resource: &Gvr, key: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    pub async fn until(&self, resource: &Gvr, key: &str, holds: impl Fn(&Value) -> bool) -> Value {
         until(async || Some(self.get(resource, key).await).filter(&holds)).await
     }
 
-    async fn create(&self, resource: &Gvr, mut object: Value) -> Value {
+    pub async fn create(&self, resource: &Gvr, mut object: Value) -> Value {
         (object["apiVersion"], object["kind"]) = (json!(resource.api_version()), json!(resource.kind));
         self.client.create(resource, "default", &object).await.unwrap()
     }
@@ -56,7 +56,7 @@ impl Cluster {
         self.client.patch::<Value>(resource, "default", path, "", PatchKind::Merge, &patch).await.unwrap();
     }
 
-    async fn add_node(&self, name: &str, address: &str) {
+    pub async fn add_node(&self, name: &str, address: &str) {
         let labels = json!({"kelson.dev/containers": "real", "kubernetes.io/hostname": name});
         let status = json!({
             "addresses": [{"type": "InternalIP", "address": address}],
@@ -72,7 +72,7 @@ impl Cluster {
     }
 }
 
-async fn until<T>(look: impl AsyncFn() -> Option<T>) -> T {
+pub async fn until<T>(look: impl AsyncFn() -> Option<T>) -> T {
     let mut interval = tokio::time::interval(Duration::from_millis(20));
     let found = async {
         loop {
@@ -136,7 +136,7 @@ async fn workloads_get_dns_a_load_balancer_and_a_volume_until_these_are_switched
     let cluster = Cluster::start().await;
     cluster.add_node("a", "192.0.2.1").await;
     let stop = CancellationToken::new();
-    let info = ClusterInfo { cluster_dns: "10.96.0.10".parse().ok(), ..ClusterInfo::default() };
+    let info = ClusterInfo { cluster_dns: "10.96.0.10".parse().ok(), disabled: vec!["ingress".into()], ..ClusterInfo::default() };
     let running = tokio::spawn(crate::run(cluster.admin.clone(), info, stop.clone()));
     cluster.until(&Gvr::DEPLOYMENTS, "kube-system/coredns", |dns| dns["spec"]["replicas"] == 1).await;
     cluster.add_node("b", "192.0.2.2").await;
@@ -158,7 +158,7 @@ async fn workloads_get_dns_a_load_balancer_and_a_volume_until_these_are_switched
         .await;
     stop.cancel();
     running.await.unwrap().unwrap();
-    let info = ClusterInfo { disabled: vec!["dns".into(), "local-storage".into()], ..ClusterInfo::default() };
+    let info = ClusterInfo { disabled: vec!["dns".into(), "local-storage".into(), "ingress".into()], ..ClusterInfo::default() };
     tokio::spawn(crate::run(cluster.admin.clone(), info, CancellationToken::new()));
     cluster.until(&Gvr::DEPLOYMENTS, "kube-system/coredns", Value::is_null).await;
     cluster.until(&CLASSES, "local-path", Value::is_null).await;

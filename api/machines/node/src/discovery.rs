@@ -25,6 +25,20 @@ pub const CA_GENERATION: &str = "kelson.dev/ca-generation";
 /// The name that the certificate of every server has. Nodes verify it, at whatever address they reach the server.
 pub const SERVER_NAME: &str = "127.0.0.1";
 /// The parts that `--disable` can switch off.
+pub const ALL_PARTS: &[&str] = &[
+    "network",
+    "vxlan",
+    "network-policy",
+    "kube-proxy",
+    "dns",
+    "load-balancer",
+    "local-storage",
+    "manifests",
+    "tunnel",
+    "ingress",
+    "gateway-api",
+];
+/// The parts that every release has.
 pub const PARTS: [&str; 9] = [
     "network",
     "vxlan",
@@ -70,7 +84,7 @@ pub struct ClusterInfo {
 }
 
 impl ClusterInfo {
-    /// Whether one of [`PARTS`] is switched on.
+    /// Whether one of [`ALL_PARTS`] is switched on.
     pub fn has(&self, part: &str) -> bool {
         !self.disabled.iter().any(|disabled| disabled == part)
     }

@@ -43,7 +43,7 @@ pub struct ServerOptions {
     pub cluster_cidr: Option<Ipv4Net>,
     /// Addresses of Services; `None` for those of the cluster, or the default.
     pub service_cidr: Option<Ipv4Net>,
-    /// Some of [`PARTS`](kelson_node::discovery::PARTS), sorted.
+    /// Some of [`ALL_PARTS`](kelson_node::discovery::ALL_PARTS), sorted.
     pub disabled: Vec<String>,
     /// Life of this server's certificates, and longest life of those that its controllers sign.
     pub certificate_lifetime: Duration,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
 use kelson_doctor::{Finding, Severity, cluster, machine};
+use kelson_node::RuntimeEndpoint;
 use kelson_server::DataDir;
 use kelson_wire::kube::RestConfig;
 
@@ -27,6 +28,9 @@ pub struct DoctorOptions {
     /// Further folders with programs and network plugins, searched first.
     #[arg(long, value_name = "DIR")]
     program_dir: Vec<PathBuf>,
+    /// CRI socket of the runtime that a new node is to use.
+    #[arg(long, value_name = "SOCKET")]
+    container_runtime_endpoint: Option<RuntimeEndpoint>,
     /// Port of the Kubernetes API, which must be free for a new server.
     #[arg(long, default_value_t = 6443, value_name = "PORT")]
     api_port: u16,
@@ -68,7 +72,8 @@ pub async fn run(options: DoctorOptions) -> Result<()> {
         findings.extend(machine::server(server.path(), if is_server { &[] } else { &ports }));
     }
     if parts.contains(&Part::Node) {
-        findings.extend(machine::node(&options.program_dir, node_dir.as_ref().unwrap_or(&options.node_dir)));
+        let folder = node_dir.as_ref().unwrap_or(&options.node_dir);
+        findings.extend(machine::node_with(&options.program_dir, folder, options.container_runtime_endpoint));
     }
     if parts.contains(&Part::Cluster) {
         let is_on_node = options.kubeconfig.is_none() && node_dir.is_some();

@@ -10,7 +10,9 @@ use kelson_common::tasks::Tasks;
 use kelson_common::yaml;
 use kelson_node::discovery::{CLUSTER_PATH, ClusterInfo, JoinToken};
 use kelson_node::image::{self, ImageSpec};
-use kelson_node::{NodeLayout, NodeMachine, NodePrograms, NodeSettings, RealNode, Taint, Worker, credentials, dns};
+use kelson_node::{
+    NodeLayout, NodeMachine, NodePrograms, NodeSettings, RealNode, RuntimeEndpoint, Taint, Worker, credentials, dns,
+};
 use kelson_wire::kube::{Client, Kubeconfig};
 use serde_json::json;
 use tokio::sync::oneshot;
@@ -92,6 +94,9 @@ pub struct WorkerOptions {
     /// Further folders with programs and network plugins, searched first.
     #[arg(long, value_name = "DIR")]
     program_dir: Vec<PathBuf>,
+    /// CRI socket of a runtime that you run, such as CRI-O [default: that of the last start, or the node's containerd].
+    #[arg(long, value_name = "SOCKET")]
+    container_runtime_endpoint: Option<RuntimeEndpoint>,
     /// Label of the node.
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<String>,
@@ -129,7 +134,7 @@ impl WorkerOptions {
     /// # Errors
     /// Names what the machine lacks, with remedies.
     pub fn worker(self, name: Option<&str>, address: IpAddr, folder: PathBuf) -> Result<Worker> {
-        let programs = NodePrograms::find(&self.program_dir)?;
+        let programs = NodePrograms::for_node(&self.program_dir, &folder, self.container_runtime_endpoint)?;
         let settings = NodeSettings {
             labels: self.label,
             taints: self.taint,
@@ -176,7 +181,7 @@ pub async fn run(command: NodeCommand) -> Result<()> {
         NodeCommand::Token(options) => token(options).await,
         NodeCommand::Join(options) => join(*options).await,
         NodeCommand::Leave(options) => {
-            let programs = NodePrograms::find(&options.program_dir)?;
+            let programs = NodePrograms::for_node(&options.program_dir, &options.data_dir, None)?;
             kelson_node::leave(&programs, &absolute(&options.data_dir)?).await
         }
         NodeCommand::Dns { cluster_dns } => {

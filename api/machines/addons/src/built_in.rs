@@ -49,16 +49,16 @@ pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
 /// One is malformed.
 pub fn parse(name: &str, text: &str, info: &ClusterInfo) -> Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
-        for document in text.split("\n---\n") {
-            let mut object = yaml::to_json(document.as_bytes())?.value;
-            if Deployment::of(&object).spec().replicas().is_some() {
-                let spec = Deployment::of_mut(&mut object).spec_mut();
-                spec.set_replicas(None::<i64>);
-                // CoreDNS and Traefik read the CA only at their start, so their pods are replaced with the CA.
-                let annotations = json!({"kelson.dev/ca": hash(&info.ca_bundle)});
-                *spec.template_mut().metadata_mut().annotations_mut() = annotations.into();
-            }
-            manifests.push(Manifest { file: name.into(), object });
+    for document in text.split("\n---\n") {
+        let mut object = yaml::to_json(document.as_bytes())?.value;
+        if Deployment::of(&object).spec().replicas().is_some() {
+            let spec = Deployment::of_mut(&mut object).spec_mut();
+            spec.set_replicas(None::<i64>);
+            // CoreDNS and Traefik read the CA only at their start, so their pods are replaced with the CA.
+            let annotations = json!({"kelson.dev/ca": hash(&info.ca_bundle)});
+            *spec.template_mut().metadata_mut().annotations_mut() = annotations.into();
+        }
+        manifests.push(Manifest { file: name.into(), object });
     }
     Ok(manifests)
 }

@@ -136,7 +136,11 @@ async fn workloads_get_dns_a_load_balancer_and_a_volume_until_these_are_switched
     let cluster = Cluster::start().await;
     cluster.add_node("a", "192.0.2.1").await;
     let stop = CancellationToken::new();
-    let info = ClusterInfo { cluster_dns: "10.96.0.10".parse().ok(), disabled: vec!["ingress".into()], ..ClusterInfo::default() };
+    let info = ClusterInfo {
+        cluster_dns: "10.96.0.10".parse().ok(),
+        disabled: vec!["ingress".into()],
+        ..ClusterInfo::default()
+    };
     let running = tokio::spawn(crate::run(cluster.admin.clone(), info, stop.clone()));
     cluster.until(&Gvr::DEPLOYMENTS, "kube-system/coredns", |dns| dns["spec"]["replicas"] == 1).await;
     cluster.add_node("b", "192.0.2.2").await;
@@ -158,7 +162,10 @@ async fn workloads_get_dns_a_load_balancer_and_a_volume_until_these_are_switched
         .await;
     stop.cancel();
     running.await.unwrap().unwrap();
-    let info = ClusterInfo { disabled: vec!["dns".into(), "local-storage".into(), "ingress".into()], ..ClusterInfo::default() };
+    let info = ClusterInfo {
+        disabled: vec!["dns".into(), "local-storage".into(), "ingress".into()],
+        ..ClusterInfo::default()
+    };
     tokio::spawn(crate::run(cluster.admin.clone(), info, CancellationToken::new()));
     cluster.until(&Gvr::DEPLOYMENTS, "kube-system/coredns", Value::is_null).await;
     cluster.until(&CLASSES, "local-path", Value::is_null).await;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use kelson_node::{NodeFeatures, checks};
+use kelson_node::{NodeFeatures, RuntimeEndpoint, checks};
 
 use crate::finding::Finding;
 
@@ -37,12 +37,17 @@ pub fn server(data_dir: &Path, ports: &[(u16, &str)]) -> Vec<Finding> {
 
 /// Programs, kernel features, ports and disk of a node with all parts of a cluster.
 pub fn node(program_dirs: &[PathBuf], folder: &Path) -> Vec<Finding> {
+    node_with(program_dirs, folder, None)
+}
+
+/// [`node`] for one that is to use the container runtime at `endpoint`.
+pub fn node_with(program_dirs: &[PathBuf], folder: &Path, endpoint: Option<RuntimeEndpoint>) -> Vec<Finding> {
     let describe = |found: checks::Finding| {
         let check = format!("node: {}", found.subject);
         let Some(fault) = found.fault else { return Finding::ok(&check, "") };
         Finding::ok(&check, fault.problem).warn_if(true, &fault.remedy).fail_if(fault.is_fatal, &fault.remedy)
     };
-    checks::machine(program_dirs, folder, &NodeFeatures::all()).into_iter().map(describe).collect()
+    checks::machine_with(program_dirs, folder, &NodeFeatures::all(), endpoint).into_iter().map(describe).collect()
 }
 
 /// Whether a time service keeps the clock.

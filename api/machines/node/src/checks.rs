@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
 use std::os::unix::process::CommandExt;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -10,7 +11,9 @@ use anyhow::{Result, ensure};
 
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::files::NodeLayout;
-use crate::programs::NodePrograms;
+use crate::programs::{NETWORK_PLUGINS, NodePrograms};
+use crate::runtime::cri::RuntimeEndpoint;
+use crate::runtime::external::{self, NETWORK_FOLDER, NETWORK_NAME};
 
 /// Free bytes below which no container starts, and below which few images fit.
 const LEAST_DISK: u64 = 64 << 20;
@@ -48,8 +51,18 @@ impl Finding {
 
 /// All checks for a node in `folder`. Blocks for a fraction of a second.
 pub fn machine(program_dirs: &[PathBuf], folder: &Path, features: &NodeFeatures) -> Vec<Finding> {
+    machine_with(program_dirs, folder, features, None)
+}
+
+/// [`machine`] for a node that is to use the runtime at `endpoint`.
+pub fn machine_with(
+    program_dirs: &[PathBuf],
+    folder: &Path,
+    features: &NodeFeatures,
+    endpoint: Option<RuntimeEndpoint>,
+) -> Vec<Finding> {
     let is_root = rustix::process::geteuid().is_root();
-    let programs = NodePrograms::find(program_dirs);
+    let programs = NodePrograms::for_node(program_dirs, folder, endpoint);
     let found = programs.as_ref().map(drop).map_err(ToString::to_string);
     let mut findings = vec![
         Finding::new("root", holds(is_root, "only root can run containers"), "use sudo"),
@@ -57,6 +70,7 @@ pub fn machine(program_dirs: &[PathBuf], folder: &Path, features: &NodeFeatures)
     ];
     if let (true, Ok(programs)) = (is_root, programs) {
         findings.extend(basics(&programs, folder));
+        findings.extend(of_runtime(&programs, folder));
         findings.extend(of_features(&programs, folder, features));
     }
     findings
@@ -93,7 +107,8 @@ pub(crate) fn basics(programs: &NodePrograms, folder: &Path) -> Vec<Finding> {
     let mut findings = vec![
         Finding::new("veth", tried("ip", "link add name k0 type veth peer name k1"), &module("veth", "VETH")),
         Finding::new("NAT", tried("iptables", "-w -t nat -A POSTROUTING -j MASQUERADE"), &module("nf_nat", "NF_NAT")),
-        Finding::new("overlayfs", holds(has_overlay, "the kernel lacks it"), &module("overlay", "OVERLAY_FS")),
+        Finding::new("overlayfs", holds(has_overlay, "the kernel lacks it"), &module("overlay", "OVERLAY_FS"))
+            .fatal_if(programs.endpoint.is_none()),
         Finding::new(
             "control groups",
             holds(has_groups, "the controllers memory and pids are not both in /sys/fs/cgroup"),
@@ -124,6 +139,9 @@ pub(crate) fn of_features(programs: &NodePrograms, folder: &Path, features: &Nod
         let filtered = holds(is_there, "the kernel cannot apply rules to packets between the pods of one node");
         let remedy = module("br_netfilter", "BRIDGE_NETFILTER");
         findings.push(Finding::new("bridge filter", filtered, &remedy).fatal_if(features.network_policy));
+        if programs.endpoint.is_some() {
+            findings.extend(runtime_network(programs, folder));
+        }
     }
     if has_vxlan {
         let remedy = format!("{}; servers with `--disable vxlan` do without", module("vxlan", "VXLAN"));
@@ -140,6 +158,50 @@ pub(crate) fn of_features(programs: &NodePrograms, folder: &Path, features: &Nod
         findings.extend(ports(folder, PROXY_PORTS));
     }
     findings
+}
+
+/// What a node needs of another runtime than its own.
+pub(crate) fn of_runtime(programs: &NodePrograms, folder: &Path) -> Vec<Finding> {
+    let Some(endpoint) = &programs.endpoint else { return Vec::new() };
+    let ask = || -> Result<_> {
+        let executor = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        executor.block_on(async { Ok((endpoint.sandboxes().await?.len(), endpoint.uses_systemd().await)) })
+    };
+    // The calling thread may belong to an executor already.
+    let answer = std::thread::scope(|scope| scope.spawn(ask).join()).unwrap_or_else(|panic| resume_unwind(panic));
+    let remedy = format!("start a runtime that serves CRI v1 at {endpoint}; Docker needs cri-dockerd for that");
+    let reached = Finding::new("runtime", answer.as_ref().map(drop).map_err(ToString::to_string), &remedy);
+    let Ok((pods, uses_systemd)) = answer else { return vec![reached] };
+
+    let is_unused = pods == 0 || has_node(folder);
+    let unused = holds(is_unused, &format!("the runtime has {pods} pods, which a new kubelet would delete"));
+    let has_systemd = Path::new("/run/systemd/system").exists();
+    let driver = if has_systemd { "systemd" } else { "cgroupfs" };
+    // The kubelet takes the driver that the runtime reports.
+    let fits = match uses_systemd {
+        Some(uses_systemd) => holds(uses_systemd == has_systemd, "that of the runtime does not suit the machine"),
+        None => Err("the runtime does not report it".into()),
+    };
+    vec![
+        reached,
+        Finding::new("runtime's pods", unused, "remove the other node, or run `crictl rmp --all --force`"),
+        Finding::new("cgroup driver", fits, &format!("configure the runtime for {driver}"))
+            .fatal_if(uses_systemd == Some(true)),
+    ]
+}
+
+/// Whether another runtime will use the node's pod network. CRI does not report the folders that it reads.
+fn runtime_network(programs: &NodePrograms, folder: &Path) -> [Finding; 2] {
+    let other = external::other_network(Path::new(NETWORK_FOLDER));
+    let is_preferred = other.as_deref().is_some_and(|name| name < NETWORK_NAME);
+    let alone = other.map_or(Ok(()), |name| Err(format!("pods may get the network of {NETWORK_FOLDER}/{name}")));
+    let has_plugins = NETWORK_PLUGINS.iter().all(|name| Path::new("/opt/cni/bin").join(name).is_file());
+    let remedy = format!("make sure that the runtime looks in {}", programs.network.display());
+    [
+        Finding::new("network configuration", alone, "remove that file, or start the servers with --disable network")
+            .fatal_if(is_preferred && !has_node(folder)),
+        Finding::new("network plugins", holds(has_plugins, "they are not in /opt/cni/bin"), &remedy).fatal_if(false),
+    ]
 }
 
 fn holds(condition: bool, problem: &str) -> Result<(), String> {
@@ -188,7 +250,7 @@ fn disk(folder: &Path) -> Finding {
 }
 
 fn has_node(folder: &Path) -> bool {
-    NodeLayout { folder: folder.into() }.config("containerd.toml").exists()
+    NodeLayout { folder: folder.into() }.has_node()
 }
 
 /// Not for a folder with a node, whose programs may have the ports.

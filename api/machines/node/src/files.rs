@@ -19,7 +19,7 @@ pub const BRIDGE: &str = "kelson0";
 /// Name of the pod network in the configuration of the network plugins.
 pub const NETWORK: &str = "kelson";
 /// What containerd makes of the network's template, and the gap in the template.
-const NETWORK_FILE: &str = "network/10-containerd-net.conflist";
+pub const NETWORK_FILE: &str = "network/10-containerd-net.conflist";
 const RANGES: &str =
     "[{{range $at, $range := .PodCIDRRanges}}{{if $at}}, {{end}}[{\"subnet\": \"{{$range}}\"}]{{end}}]";
 const PROXY_TOKEN: &str = "kube-proxy.token";
@@ -43,6 +43,16 @@ impl NodeLayout {
     /// A configuration file.
     pub(crate) fn config(&self, name: &str) -> PathBuf {
         self.folder.join("config").join(name)
+    }
+
+    /// The file with the endpoint of another runtime than the node's own containerd.
+    pub(crate) fn runtime_record(&self) -> PathBuf {
+        self.config("runtime-endpoint")
+    }
+
+    /// Whether a node has run in the folder.
+    pub(crate) fn has_node(&self) -> bool {
+        self.config("containerd.toml").exists() || self.runtime_record().exists()
     }
 
     /// Credentials that the kubelet got for its certificate request.

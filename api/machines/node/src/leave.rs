@@ -8,7 +8,7 @@ use kelson_common::tasks::Tasks;
 use crate::daemon::Daemon;
 use crate::files::NodeLayout;
 use crate::programs::NodePrograms;
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, external};
 use crate::{mounts, network, policy};
 
 /// What a node creates in its folder beside the volumes. `config` is the last, so that `leave` can be repeated.
@@ -33,20 +33,27 @@ pub(crate) fn check_unused(layout: &NodeLayout) -> Result<()> {
 /// The node still runs, or containers or mounts remain. The folder then stays.
 pub async fn leave(programs: &NodePrograms, folder: &Path) -> Result<()> {
     let layout = NodeLayout { folder: folder.to_path_buf() };
-    ensure!(layout.config("containerd.toml").exists(), "{} is not the folder of a node", folder.display());
+    ensure!(layout.has_node(), "{} is not the folder of a node", folder.display());
     let _held = layout.lock()?;
-    let runtime = ContainerRuntime::new(programs, &layout);
+    match external::choose(&layout, None)? {
+        Some(endpoint) => external::detach(&endpoint).await?,
+        None => end_containers(programs, &layout).await?,
+    }
+    remove_traces(programs, folder).await?;
+    delete(&layout).with_context(|| format!("cannot delete {}", folder.display()))
+}
+
+async fn end_containers(programs: &NodePrograms, layout: &NodeLayout) -> Result<()> {
+    let runtime = ContainerRuntime::new(programs, layout);
     let mut tasks = Tasks::default();
-    tasks.start("containerd", Daemon::containerd(programs, &layout).run(tasks.token()));
+    tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
     let ended = async {
         runtime.started().await?;
         runtime.end_containers().await
     };
     let ended = ended.await;
     tasks.stop().await?;
-    ended?;
-    remove_traces(programs, folder).await?;
-    delete(&layout).with_context(|| format!("cannot delete {}", folder.display()))
+    ended
 }
 
 /// Ends the containers of a node whose containerd runs. Its files stay.

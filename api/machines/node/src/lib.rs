@@ -49,4 +49,5 @@ pub use node::RealNode;
 pub use overrides::ProgramOverrides;
 pub use policy::AGENT_ROLE;
 pub use programs::NodePrograms;
+pub use runtime::cri::RuntimeEndpoint;
 pub use worker::Worker;

@@ -25,7 +25,7 @@ use crate::overrides::ProgramOverrides;
 use crate::password::{Claimant, Refused};
 use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, external};
 use crate::session::{Session, start_loop};
 use crate::{balancer, checks, dns, image, leave, network, proxy_token, tunnel};
 
@@ -109,7 +109,7 @@ impl RealNode {
             let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
             let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
-            if settings.features != NodeFeatures::default() {
+            if settings.features != NodeFeatures::default() || self.programs.endpoint.is_some() {
                 checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
             }
             let mut tasks = NodeTasks::default();
@@ -164,6 +164,9 @@ impl RealNode {
     /// The settings, with those that a cluster of `kelson server` has for all of its nodes.
     fn settings_in(&self, info: Option<&ClusterInfo>) -> NodeSettings {
         let mut settings = self.settings.clone();
+        if let Some(endpoint) = &self.programs.endpoint {
+            settings.kubelet.insert("containerRuntimeEndpoint".into(), endpoint.to_string().into());
+        }
         if let Some(info) = info {
             settings.features = NodeFeatures::of(info);
             if let Some(IpAddr::V4(address)) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS)
@@ -267,9 +270,12 @@ impl RealNode {
             PodNetwork::Vxlan => Some(network::pod_mtu(programs, self.machine.address).await),
             _ => None,
         };
-        layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
         layout.write("network.template", &files::network(layout, mtu, has_ipv6))?;
         files::refresh_network(layout, None, None)?;
+        if let Some(endpoint) = &programs.endpoint {
+            return external::attach(endpoint, layout, network).await;
+        }
+        layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

@@ -1,11 +1,15 @@
 //! The programs that a node with real containers needs.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use tokio::io::AsyncWriteExt;
+
+use crate::files::NodeLayout;
+use crate::runtime::cri::RuntimeEndpoint;
+use crate::runtime::external;
 
 /// Where Kubernetes' own programs are published.
 const KUBERNETES: &str = "https://kubernetes.io/releases/download/#binaries";
@@ -27,7 +31,7 @@ const PROGRAMS: [(&str, &str); 9] = [
     ("umount", "package mount"),
 ];
 /// Plugins of the Container Network Interface.
-const NETWORK_PLUGINS: [&str; 3] = ["bridge", "host-local", "portmap"];
+pub const NETWORK_PLUGINS: [&str; 3] = ["bridge", "host-local", "portmap"];
 const NETWORK_PACKAGE: &str = "package containernetworking-plugins, or https://github.com/containernetworking/plugins";
 /// Usual folders of these plugins.
 const NETWORK_FOLDERS: [&str; 3] = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
@@ -46,6 +50,8 @@ pub struct NodePrograms {
     folders: Vec<PathBuf>,
     /// Folder of the network plugins.
     pub(crate) network: PathBuf,
+    /// The runtime that takes the place of containerd and runc.
+    pub(crate) endpoint: Option<RuntimeEndpoint>,
 }
 
 impl NodePrograms {
@@ -54,6 +60,18 @@ impl NodePrograms {
     /// # Errors
     /// Names each missing program, and where to get it.
     pub fn find(given: &[PathBuf]) -> Result<NodePrograms> {
+        NodePrograms::search(given, None)
+    }
+
+    /// [`NodePrograms::find`] for the node in `folder`, whose runtime is at `endpoint` or that of its last start.
+    ///
+    /// # Errors
+    /// A program is missing, or the node has used another runtime.
+    pub fn for_node(given: &[PathBuf], folder: &Path, endpoint: Option<RuntimeEndpoint>) -> Result<NodePrograms> {
+        NodePrograms::search(given, external::choose(&NodeLayout { folder: folder.into() }, endpoint)?)
+    }
+
+    fn search(given: &[PathBuf], endpoint: Option<RuntimeEndpoint>) -> Result<NodePrograms> {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let given: Vec<PathBuf> = given.iter().cloned().chain(NodePrograms::packaged_folder()).collect();
         let system = std::env::split_paths(&path).chain(SYSTEM_FOLDERS.map(PathBuf::from));
@@ -63,6 +81,7 @@ impl NodePrograms {
         let mut missing: Vec<(&str, String)> = Vec::new();
         for (name, source) in PROGRAMS {
             match locate(&folders, name) {
+                _ if endpoint.is_some() && (source == CONTAINERD || name == "runc") => {}
                 None => missing.push((name, source.into())),
                 Some(file) if name == "containerd" => {
                     let output = Command::new(&file).arg("--version").output().map(|output| output.stdout);
@@ -80,7 +99,7 @@ impl NodePrograms {
             missing.push(("bridge, host-local, portmap", NETWORK_PACKAGE.into()));
         }
         match network {
-            Some(network) if missing.is_empty() => Ok(NodePrograms { folders, network: network.clone() }),
+            Some(network) if missing.is_empty() => Ok(NodePrograms { folders, network: network.clone(), endpoint }),
             _ => bail!("{}", explain(&missing)),
         }
     }
@@ -92,7 +111,7 @@ impl NodePrograms {
 
     #[cfg(test)]
     pub(crate) fn none() -> NodePrograms {
-        NodePrograms { folders: Vec::new(), network: PathBuf::new() }
+        NodePrograms { folders: Vec::new(), network: PathBuf::new(), endpoint: None }
     }
 
     /// Path of a program.

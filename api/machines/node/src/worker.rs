@@ -37,6 +37,15 @@ impl Worker {
         ensure!(!settings.volume_dir.as_ref().is_some_and(is_inside), "--volume-dir must be outside of the data dir");
         crate::leave::check_unused(&layout)?;
         let mut findings = checks::basics(&programs, &layout.folder);
+        if let Some(endpoint) = &programs.endpoint {
+            ensure!(images.is_empty(), "--image cannot import into {endpoint}: use `docker load` or `podman load`");
+            let field = "containerRuntimeEndpoint";
+            ensure!(!settings.kubelet.contains_key(field), "remove {field} from --kubelet-config");
+        }
+        // A node that has run waits for its runtime.
+        if !layout.has_node() {
+            findings.extend(checks::of_runtime(&programs, &layout.folder));
+        }
         findings.push(checks::address(machine.address));
         checks::require(findings)?;
         for archive in &images {

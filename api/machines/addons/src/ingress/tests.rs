@@ -96,7 +96,9 @@ async fn only_older_definitions_that_no_user_has_written_are_replaced() {
         cluster.get(&DEFINITIONS, GRANTS).await["metadata"]["annotations"][BUNDLE_VERSION].clone()
     };
     let own = version_after_sync().await;
-    for (manager, version, is_kept) in [(MANAGER, "v1.0.0", false), (MANAGER, "v1.100.0", true), ("helm", "v1.0.0", true)] {
+    for (manager, version, is_kept) in
+        [(MANAGER, "v1.0.0", false), (MANAGER, "v1.100.0", true), ("helm", "v1.0.0", true)]
+    {
         let client = cluster.client.clone().with_field_manager(manager);
         let patch = json!({"metadata": {"annotations": {BUNDLE_VERSION: version}}});
         client.patch::<Value>(&DEFINITIONS, "", GRANTS, "", PatchKind::Merge, &patch).await.unwrap();

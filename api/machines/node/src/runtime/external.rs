@@ -1,0 +1,104 @@
+//! A runtime that the administrator runs, such as CRI-O, or Docker with cri-dockerd.
+//!
+//! The node never starts, stops or configures it. It only adds one file to the standard folder of network plugins.
+
+use std::io::ErrorKind;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use kelson_common::file::replace_private;
+
+use super::cri::RuntimeEndpoint;
+use crate::features::PodNetwork;
+use crate::files::{NETWORK_FILE, NodeLayout};
+
+/// Runtimes use the first file in this folder.
+pub const NETWORK_FOLDER: &str = "/etc/cni/net.d";
+pub const NETWORK_NAME: &str = "10-kelson.conflist";
+/// Pause between two calls to a runtime that has not started, and the number of calls between two warnings.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const CALLS_PER_WARNING: u64 = 30;
+
+/// The endpoint of a node: the given one, or that of its last start. `None` stands for its own containerd.
+///
+/// # Errors
+/// The node has used another runtime, in which its pods would run a second time.
+pub fn choose(layout: &NodeLayout, given: Option<RuntimeEndpoint>) -> Result<Option<RuntimeEndpoint>> {
+    let file = layout.runtime_record();
+    let recorded = file.exists().then(|| std::fs::read_to_string(&file)?.trim().parse().map_err(anyhow::Error::msg));
+    let recorded: Option<RuntimeEndpoint> = recorded.transpose().with_context(|| file.display().to_string())?;
+    let Some(given) = given else { return Ok(recorded) };
+    ensure!(
+        !layout.has_node() || recorded.as_ref() == Some(&given),
+        "this node's runtime is {}; to change it, drain the node and run `kelson node leave --data-dir {}`",
+        recorded.map_or("its own containerd".into(), |endpoint| endpoint.to_string()),
+        layout.folder.display()
+    );
+    Ok(Some(given))
+}
+
+/// Records the endpoint, and waits for the runtime, which may start after the node at a boot.
+///
+/// # Errors
+/// A file cannot be written.
+pub async fn attach(endpoint: &RuntimeEndpoint, layout: &NodeLayout, network: PodNetwork) -> Result<()> {
+    replace(&layout.runtime_record(), &endpoint.to_string())?;
+    if network == PodNetwork::External {
+        remove_network()?;
+    }
+
+    for call in 0_u64.. {
+        let Err(error) = endpoint.ping().await else { break };
+        if call % CALLS_PER_WARNING == 0 {
+            tracing::warn!("the node waits for its container runtime; start it: {error}");
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Copies the configuration of the pod network to where the runtime reads it, if the node has such a runtime.
+///
+/// # Errors
+/// It cannot be written.
+pub fn publish_network(layout: &NodeLayout) -> Result<()> {
+    if !layout.runtime_record().exists() {
+        return Ok(());
+    }
+    std::fs::create_dir_all(NETWORK_FOLDER).with_context(|| format!("cannot create {NETWORK_FOLDER}"))?;
+    replace(&Path::new(NETWORK_FOLDER).join(NETWORK_NAME), &std::fs::read_to_string(layout.config(NETWORK_FILE))?)
+}
+
+/// Removes the pods, and then the configuration of their network, which the runtime needs for that.
+///
+/// # Errors
+/// The runtime does not answer, or keeps a pod.
+pub async fn detach(endpoint: &RuntimeEndpoint) -> Result<()> {
+    endpoint.remove_pods().await?;
+    remove_network()
+}
+
+fn remove_network() -> Result<()> {
+    let file = Path::new(NETWORK_FOLDER).join(NETWORK_NAME);
+    match std::fs::remove_file(&file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.with_context(|| format!("cannot delete {}", file.display())),
+    }
+}
+
+/// The first network configuration in a folder that is not the node's.
+pub fn other_network(folder: &Path) -> Option<String> {
+    let names = folder.read_dir().ok()?.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    names
+        .filter(|name| name != NETWORK_NAME && [".conf", ".conflist", ".json"].iter().any(|end| name.ends_with(end)))
+        .min()
+}
+
+/// An equal file stays, also on a full disk.
+fn replace(file: &Path, text: &str) -> Result<()> {
+    if std::fs::read_to_string(file).is_ok_and(|present| present == text) {
+        return Ok(());
+    }
+    replace_private(file, text).with_context(|| format!("cannot write {}", file.display()))
+}

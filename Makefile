@@ -262,10 +262,21 @@ workers: build peers ## workers of `kelson server` on routed networks and behind
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/workers.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/workers" --kubectl "$(KUBECTL)"
 
+.PHONY: ipv6
+ipv6: build peers ## a server and a worker with only IPv6, or with ARGS="--families IPv6,IPv4 --upstream", as root
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns \
+		$(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
+	@tests/suites/ipv6.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/ipv6" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: high-availability
 high-availability: build peers ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" $(ARGS)
+
+.PHONY: soak
+soak: compile peers ## that cluster for an hour under pod churn and random faults, as root: make soak ARGS="--seed 1"
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@tests/suites/soak.py "$(PROGRAM)" "$(PEERS)" "$(CACHE)/soak" --kubectl "$(KUBECTL)" $(ARGS)
 
 .PHONY: differential integration envtest-suites operators suites-test
 differential: build ## random requests to Kelson and to kube-apiserver: make differential KUBERNETES=1.34 ARGS="--seeds 10000"

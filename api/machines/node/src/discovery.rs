@@ -35,6 +35,7 @@ pub const ALL_PARTS: &[&str] = &[
     "local-storage",
     "manifests",
     "tunnel",
+    "ipv6-masquerade",
     "ingress",
     "gateway-api",
 ];

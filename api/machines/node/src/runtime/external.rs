@@ -7,11 +7,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use kelson_common::cidr::IpNet;
 use kelson_common::file::replace_private;
 
 use super::cri::RuntimeEndpoint;
 use crate::features::PodNetwork;
-use crate::files::{NETWORK_FILE, NodeLayout};
+use crate::files::{self, NodeLayout};
 
 /// Runtimes use the first file in this folder.
 pub const NETWORK_FOLDER: &str = "/etc/cni/net.d";
@@ -58,16 +59,16 @@ pub async fn attach(endpoint: &RuntimeEndpoint, layout: &NodeLayout, network: Po
     Ok(())
 }
 
-/// Copies the configuration of the pod network to where the runtime reads it, if the node has such a runtime.
+/// Writes the configuration of the pod network to where the runtime reads it, if the node has such a runtime.
 ///
 /// # Errors
 /// It cannot be written.
-pub fn publish_network(layout: &NodeLayout) -> Result<()> {
+pub fn publish_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<()> {
     if !layout.runtime_record().exists() {
         return Ok(());
     }
     std::fs::create_dir_all(NETWORK_FOLDER).with_context(|| format!("cannot create {NETWORK_FOLDER}"))?;
-    replace(&Path::new(NETWORK_FOLDER).join(NETWORK_NAME), &std::fs::read_to_string(layout.config(NETWORK_FILE))?)
+    replace(&Path::new(NETWORK_FOLDER).join(NETWORK_NAME), &files::filled_network(layout, ranges)?)
 }
 
 /// Removes the pods, and then the configuration of their network, which the runtime needs for that.

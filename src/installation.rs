@@ -64,8 +64,8 @@ impl Installation {
         Ok(Installation { folders: named, servers, nodes, is_whole_machine, program_dirs })
     }
 
-    pub fn programs(&self, _node: &Path) -> Result<NodePrograms> {
-        NodePrograms::find(&self.program_dirs)
+    pub fn programs(&self, node: &Path) -> Result<NodePrograms> {
+        NodePrograms::for_node(&self.program_dirs, node, None)
     }
 
     /// Ends the servers and nodes; containers run on. `verb` is that of `systemctl` for their units.
@@ -75,7 +75,8 @@ impl Installation {
         for unit in UNITS.into_iter().filter(|_| Path::new("/run/systemd/system").exists()) {
             let state = systemctl(&["show", "--property=LoadState,MainPID", unit])?;
             let is_main = |process: Pid| state.lines().any(|line| line == format!("MainPID={}", process.as_raw_pid()));
-            let is_meant = self.is_whole_machine || folders.iter().any(|folder| lock_holder(folder).is_some_and(is_main));
+            let is_meant =
+                self.is_whole_machine || folders.iter().any(|folder| lock_holder(folder).is_some_and(is_main));
             if is_meant && state.contains("LoadState=loaded") {
                 systemctl(&[verb, &[unit]].concat())?;
             }

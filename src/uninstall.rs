@@ -83,7 +83,10 @@ fn print_plan(found: &Installation, volumes: &[PathBuf], settings: &[PathBuf]) {
     let mut add = |path: &Path, content: &str| {
         table.add_row([path.display().to_string(), content.into()]);
     };
-    found.servers.iter().for_each(|server| add(server.path(), "the cluster's objects, keys, manifests and local backups"));
+    found
+        .servers
+        .iter()
+        .for_each(|server| add(server.path(), "the cluster's objects, keys, manifests and local backups"));
     found.nodes.iter().for_each(|node| add(node, "all containers, with their images, files and logs"));
     volumes.iter().for_each(|path| add(path, "the data of local volumes"));
     settings.iter().for_each(|path| add(path, "settings"));

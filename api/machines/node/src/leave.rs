@@ -7,13 +7,13 @@ use kelson_common::tasks::Tasks;
 
 use crate::daemon::Daemon;
 use crate::files::NodeLayout;
-use crate::programs::NodePrograms;
-use crate::runtime::ContainerRuntime;
-use crate::{network, policy};
 use crate::lifecycle::mounts::{self, MountTable};
 use crate::lifecycle::places::Places;
 use crate::lifecycle::tree::{delete_unmounted, entries};
 use crate::lifecycle::{leftovers, power_cut, shutdown};
+use crate::programs::NodePrograms;
+use crate::runtime::{ContainerRuntime, external};
+use crate::{network, policy};
 
 /// What a node creates in its folder beside the volumes. `config` is the last, so that `leave` can be repeated.
 const OWN_ENTRIES: [&str; 8] =
@@ -51,7 +51,12 @@ pub async fn uninstall(programs: Result<NodePrograms>, folder: &Path, keeps_volu
     match programs {
         Ok(programs) => end_pods(&programs, &layout, false).await?,
         Err(error) if places.has_containers()? || power_cut::has_bridge()? => return Err(error),
-        Err(_) => unmount(folder)?,
+        Err(_) => {
+            if let Some(endpoint) = external::choose(&layout, None)? {
+                external::detach(&endpoint).await?;
+            }
+            unmount(folder)?;
+        }
     }
 
     places.release()?;
@@ -82,7 +87,9 @@ fn open(layout: &NodeLayout) -> Result<std::fs::File> {
 
 async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
     let places = Places::of(&layout.folder);
-    if places.has_containers()? {
+    if let Some(endpoint) = external::choose(layout, None)? {
+        if is_graceful { shutdown::stop_pods(layout, &[]).await? } else { external::detach(&endpoint).await? }
+    } else if places.has_containers()? {
         let mut tasks = Tasks::default();
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         let ended = end_containers(programs, layout, is_graceful).await;
@@ -99,14 +106,14 @@ async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: boo
         tracing::warn!("pods of another node run on this machine, so links, rules and control groups stay");
         unmount(&layout.folder)?;
     }
-    entries(places.run.path()).iter().try_for_each(|path| delete_unmounted(path))
+    delete_unmounted(&places.run.path().join("containerd"))
 }
 
 async fn end_containers(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
     let runtime = ContainerRuntime::new(programs, layout);
     runtime.started().await?;
     if is_graceful {
-        shutdown::stop_pods(programs, layout, &[]).await?;
+        shutdown::stop_pods(layout, &[]).await?;
     }
     runtime.end_containers().await
 }

@@ -28,7 +28,7 @@ use crate::overrides::ProgramOverrides;
 use crate::password::{Claimant, Refused};
 use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, external};
 use crate::session::{Session, start_loop};
 use crate::{balancer, checks, dns, image, leave, network, proxy_token, tunnel};
 
@@ -118,7 +118,7 @@ impl RealNode {
                 let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
             }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
-            if settings.features != NodeFeatures::default() {
+            if settings.features != NodeFeatures::default() || self.programs.endpoint.is_some() {
                 checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
             }
             let mut tasks = NodeTasks::default();
@@ -147,7 +147,11 @@ impl RealNode {
             layout.write_proxy_token(&proxy_token)?;
             let places = Places::of(&layout.folder);
             // A temporary node leaves nothing outside of its folder.
-            if self.ends_containers { places.resume()? } else { places.adopt()? }
+            if self.ends_containers {
+                places.resume()?
+            } else {
+                places.adopt()?
+            }
             power_cut::recover(layout)?;
             certificates.recover()?;
             let follower = follower.map(|(follower, listener)| {
@@ -158,7 +162,7 @@ impl RealNode {
                 stop.run_until_cancelled(self.serve(&overrides, follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
             let stopped = tasks.session.stop().await.map_err(Into::into);
             if stop.is_cancelled() && shutdown::has_begun().await {
-                shutdown::stop_node(&self.programs, layout, &self.machine.name).await;
+                shutdown::stop_node(layout, &self.machine.name).await;
             }
             let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
             let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
@@ -181,6 +185,9 @@ impl RealNode {
     /// The settings, with those that a cluster of `kelson server` has for all of its nodes.
     fn settings_in(&self, info: Option<&ClusterInfo>) -> NodeSettings {
         let mut settings = self.settings.clone();
+        if let Some(endpoint) = &self.programs.endpoint {
+            settings.kubelet.insert("containerRuntimeEndpoint".into(), endpoint.to_string().into());
+        }
         if let Some(info) = info {
             settings.features = NodeFeatures::of(info);
             if let Some(address) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS) {
@@ -292,10 +299,13 @@ impl RealNode {
             PodNetwork::Vxlan => Some(network::pod_mtu(programs, self.machine.address).await),
             _ => None,
         };
-        let config = files::containerd(layout, &self.machine, &programs.network, network);
-        layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
         layout.write("network.template", &files::network(layout, mtu, &self.machine.families()))?;
         files::refresh_network(layout, &[])?;
+        if let Some(endpoint) = &programs.endpoint {
+            return external::attach(endpoint, layout, network).await;
+        }
+        let config = files::containerd(layout, &self.machine, &programs.network, network);
+        layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

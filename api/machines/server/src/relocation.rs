@@ -55,11 +55,15 @@ pub async fn relocate(node: &Node, options: &ServerOptions, record: &mut MemberR
 pub async fn check_not_copied(options: &ServerOptions, record: &MemberRecord) -> Result<()> {
     let address = options.peer_address();
     // On this machine the listener is this process, or a program that has got the earlier port.
-    let is_elsewhere = |earlier: &SocketAddr| earlier.ip() != address.ip() && UdpSocket::bind((earlier.ip(), 0)).is_err();
+    let is_elsewhere =
+        |earlier: &SocketAddr| earlier.ip() != address.ip() && UdpSocket::bind((earlier.ip(), 0)).is_err();
     if let Some(earlier) = record.peer_address().filter(is_elsewhere) {
         let answers = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(earlier)).await, Ok(Ok(_)));
-        ensure!(!answers, "a server still answers at {earlier}, and this one may be a copy of its disk: stop that server, or \
-             delete store/ and member.json here and use --join");
+        ensure!(
+            !answers,
+            "a server still answers at {earlier}, and this one may be a copy of its disk: stop that server, or \
+             delete store/ and member.json here and use --join"
+        );
     }
     Ok(())
 }

@@ -20,7 +20,8 @@ const EXIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Where every containerd of a machine has the state of runc and the sockets of shims.
 const SHARED_STATE: &str = "/run/containerd";
-const SHARED_FOLDERS: [&str; 5] = [SHARED_STATE, "/run/nri", "/opt/containerd", "/usr/libexec/kubernetes", "/var/lib/cni"];
+const SHARED_FOLDERS: [&str; 5] =
+    [SHARED_STATE, "/run/nri", "/opt/containerd", "/usr/libexec/kubernetes", "/var/lib/cni"];
 /// Beginnings of the names of programs that use these folders.
 const OTHER_PROGRAMS: [&str; 4] = ["containerd", "crio", "k3s", "kubelet"];
 const GROUPS: &str = "/sys/fs/cgroup";

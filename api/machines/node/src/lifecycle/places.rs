@@ -25,8 +25,16 @@ const OWNER: &str = "kelson-node";
 /// The kubelet has this folder in the standard place, whichever root it has.
 const DEVICE_PLUGINS: &str = "device-plugins";
 /// What the kubelet makes in its root, beside its checkpoints. Others, such as `config.json`, are the user's.
-const KUBELET_FOLDERS: [&str; 8] =
-    ["checkpoints", DEVICE_PLUGINS, "image_manager", "plugins", "plugins_registry", "pod-resources", "pods", "pods-api"];
+const KUBELET_FOLDERS: [&str; 8] = [
+    "checkpoints",
+    DEVICE_PLUGINS,
+    "image_manager",
+    "plugins",
+    "plugins_registry",
+    "pod-resources",
+    "pods",
+    "pods-api",
+];
 
 /// Whether an entry of the kubelet's root is one of its checkpoints.
 pub fn is_checkpoint(path: &Path) -> bool {
@@ -199,7 +207,10 @@ impl Places {
         // The containers of such a driver see no other path.
         let driver = entries(&own.join("plugins")).into_iter().find(|path| name(path) != "kubernetes.io");
         if let Some(driver) = driver.filter(|_| !self.kubelet.is_linked()) {
-            bail!("a driver uses {}: drain the node, set the driver to {shown}, and delete that folder", driver.display());
+            bail!(
+                "a driver uses {}: drain the node, set the driver to {shown}, and delete that folder",
+                driver.display()
+            );
         }
         Ok(())
     }
@@ -381,7 +392,8 @@ mod tests {
 
     #[test]
     fn the_places_of_another_kubelet_and_the_path_of_a_driver_stay() {
-        for file in ["var/lib/kubelet/pods/x/data", "var/lib/kubelet/config.yaml", "node/kubelet/plugins/nfs/csi.sock"] {
+        for file in ["var/lib/kubelet/pods/x/data", "var/lib/kubelet/config.yaml", "node/kubelet/plugins/nfs/csi.sock"]
+        {
             let root = tempfile::tempdir().unwrap();
             let (places, _) = earlier_node(root.path(), "node");
             create(&root.path().join(file));

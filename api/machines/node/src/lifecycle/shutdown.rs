@@ -18,8 +18,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::pre_stop::{self, Container};
 use crate::credentials;
 use crate::files::NodeLayout;
-use crate::programs::NodePrograms;
 use crate::runtime::cri::RuntimeEndpoint;
+use crate::runtime::external;
 
 /// Longest grace periods of ordinary pods, and of the critical ones after them. The units' `TimeoutStopSec` is longer.
 const ORDINARY_PERIOD: Duration = Duration::from_secs(60);
@@ -61,11 +61,11 @@ pub async fn has_begun() -> bool {
 }
 
 /// Marks the Node as not ready, so that Services turn to other pods, and ends its pods.
-pub async fn stop_node(programs: &NodePrograms, layout: &NodeLayout, name: &str) {
+pub async fn stop_node(layout: &NodeLayout, name: &str) {
     tracing::info!("the machine shuts down, and its pods end");
     let announced = timeout(API_TIMEOUT, announce(layout, name)).await.unwrap_or_else(|late| Err(late.into()));
     let pods = announced.inspect_err(|error| tracing::warn!("the cluster does not learn of the shutdown: {error:#}"));
-    if let Err(error) = stop_pods(programs, layout, &pods.unwrap_or_default()).await {
+    if let Err(error) = stop_pods(layout, &pods.unwrap_or_default()).await {
         tracing::warn!("the pods end without their hooks: {error:#}");
     }
 }
@@ -91,8 +91,8 @@ async fn announce(layout: &NodeLayout, name: &str) -> Result<Vec<Pod>> {
 ///
 /// # Errors
 /// The runtime does not list its containers.
-pub async fn stop_pods(programs: &NodePrograms, layout: &NodeLayout, known: &[Pod]) -> Result<()> {
-    let runtime = programs.endpoint.clone().unwrap_or_else(|| RuntimeEndpoint { socket: layout.socket() });
+pub async fn stop_pods(layout: &NodeLayout, known: &[Pod]) -> Result<()> {
+    let runtime = external::choose(layout, None)?.unwrap_or_else(|| RuntimeEndpoint { socket: layout.socket() });
     let containers = list(&runtime).await?;
     let pods = plan(&containers, known);
     for is_critical in [false, true] {

@@ -268,6 +268,14 @@ ipv6: build peers ## a server and a worker with only IPv6, or with ARGS="--famil
 		$(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
 	@tests/suites/ipv6.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/ipv6" --kubectl "$(KUBECTL)" $(ARGS)
 
+.PHONY: ingress csi runtimes
+ingress: ## the ingress add-on with Traefik on two nodes, as root
+csi: ## the CSI hostpath driver on a server and a worker, as root: make csi ARGS="--driver DIR"
+runtimes: ## two nodes with Moby and cri-dockerd, as root: make runtimes ARGS="--moby DIR"
+ingress csi runtimes: build peers
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
+	@tests/suites/$@.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/$@" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: high-availability
 high-availability: build peers ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns

@@ -30,6 +30,7 @@ mod nodesim;
 mod output;
 mod portal;
 mod progress;
+mod remote;
 mod replay;
 mod run;
 mod runtime;

@@ -1,10 +1,12 @@
 //! `kelson deploy`: the cluster that an aks-engine API model describes.
 
+mod machines;
+mod placement;
 mod self_managed;
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kelson_client::region::Clusters;
 use kelson_common::shell_words::quote;
@@ -34,10 +36,12 @@ pub struct Deploy {
     /// Resource group of the cluster [default: the DNS prefix].
     #[arg(long, short = 'g', value_name = "NAME")]
     resource_group: Option<String>,
-    /// Run the masters as `kelson server`s with the model's flags, until a signal, instead of a managed cluster.
+    /// Run the masters as `kelson server`s with the model's flags, instead of a managed cluster: here until a signal,
+    /// or on the machines of --master.
     #[arg(long, conflicts_with_all = ["resource_group", "output"])]
     self_managed: bool,
-    /// Print the managed cluster that the model becomes, or the masters' configuration, and create nothing.
+    /// Print the managed cluster that the model becomes, the masters' configuration, or the plan for the machines, and
+    /// create nothing.
     #[arg(long)]
     dry_run: bool,
     /// How to print the created cluster.
@@ -45,6 +49,8 @@ pub struct Deploy {
     output: OutputFormat,
     #[command(flatten)]
     folder: DataDir,
+    #[command(flatten, next_help_heading = "Other machines")]
+    machines: Box<placement::MachineFlags>,
 }
 
 /// Creates the cluster. What the model says without effect goes to standard error.
@@ -52,6 +58,8 @@ pub struct Deploy {
 /// # Errors
 /// The property that is wrong, or what the region refuses.
 pub async fn run(options: Deploy) -> Result<()> {
+    let has_machines = !options.machines.master.is_empty();
+    ensure!(has_machines || !options.machines.ssh.is_any_given(), "the flags for SSH need --master");
     let file = options.api_model.display().to_string();
     let content = std::fs::read(&options.api_model).with_context(|| format!("cannot read {file}"))?;
     let overrides = Overrides { dns_prefix: options.dns_prefix, set: options.set };
@@ -65,6 +73,11 @@ pub async fn run(options: Deploy) -> Result<()> {
         if options.self_managed { model.server_config() } else { model.document(Catalogue::embedded(), &versions) };
     for note in model.notes.iter().chain(&notes) {
         eprintln!("{file}: {note}");
+    }
+    if has_machines {
+        eprintln!("{file}: VM sizes, disks, images and linuxProfile have no effect on machines that exist");
+        let folder = options.folder.path()?.join("self-managed").join(&model.dns_prefix);
+        return Box::pin(machines::run(&model, &document, &options.machines, &folder, options.dry_run)).await;
     }
     if options.dry_run {
         return output::print_json(&document);

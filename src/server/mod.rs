@@ -3,6 +3,7 @@
 mod backup;
 pub mod config_file;
 mod run;
+mod upgrade;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -54,6 +55,8 @@ enum ServerCommand {
         #[arg(long, default_value = "30m", value_name = "DURATION", value_parser = interval::parse)]
         timeout: Duration,
     },
+    /// Upgrade all servers and then all workers over SSH, one at a time and with drains. Stops at the first failure.
+    Upgrade(Box<upgrade::UpgradeFlags>),
     /// Make a backup now, and print its name.
     Backup,
     /// List the backups at a location.
@@ -92,6 +95,7 @@ pub async fn run(server: Server) -> Result<()> {
             admin.rotate(kind, timeout, print_rotation).await?;
             println!("rotated the {}", kind.name());
         }
+        Some(ServerCommand::Upgrade(flags)) => Box::pin(upgrade::run(*flags, &dir)).await?,
         Some(ServerCommand::Backup) => println!("{}", admin.back_up().await?),
         Some(ServerCommand::Backups { location, output }) => backup::list(&location, &dir, output).await?,
         Some(ServerCommand::Restore(flags)) => backup::restore(flags, &dir).await?,

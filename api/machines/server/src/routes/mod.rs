@@ -1,5 +1,6 @@
 //! `/kelson/v1/` on the API port: which client may call what.
 
+mod kubernetes;
 mod members;
 mod nodes;
 mod refusal;
@@ -23,7 +24,8 @@ use subtle::ConstantTimeEq;
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::credentials::MASTERS;
 use crate::protocol::{
-    BACKUPS_PATH, JOIN_PATH, MAX_BODY_BYTES, METRICS_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
+    BACKUPS_PATH, JOIN_PATH, KUBERNETES_PATH, MAX_BODY_BYTES, METRICS_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER,
+    SERVERS_PATH, TIMEOUT,
 };
 use refusal::{Refusal, json, response};
 
@@ -97,6 +99,16 @@ impl Routes {
                 let user = &require(user, MASTERS)?.name;
                 members::remove(context, name).await?;
                 tracing::info!(user, "the server {name} is removed");
+                json(&())
+            }
+            (Method::GET, KUBERNETES_PATH, None) => {
+                require(user, MASTERS)?;
+                json(&kubernetes::versions(context).await?)
+            }
+            (Method::POST, KUBERNETES_PATH, Some(version)) => {
+                let user = &require(user, MASTERS)?.name;
+                kubernetes::move_to(context, version).await?;
+                tracing::info!(user, "each server takes Kubernetes {version} at its next start");
                 json(&())
             }
             (Method::GET, BACKUPS_PATH, None) => require(user, MASTERS).and_then(|_| json(&context.backups.status())),

@@ -18,7 +18,7 @@ use crate::protocol::{ClusterStatus, RotationStatus, ServerStatus};
 use crate::records::StoredKeys;
 
 /// Time in which a server or the store must answer for the list.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The servers. The list is also there without a quorum, when it is needed most.
 pub async fn cluster(context: &ServerContext) -> ClusterStatus {
@@ -52,7 +52,8 @@ pub async fn cluster(context: &ServerContext) -> ClusterStatus {
     ClusterStatus { servers, ca_expires: timestamp::format(context.keys().signers.expires()), rotation, alarms }
 }
 
-async fn probe(context: &ServerContext, url: &str) -> Option<StatusCode> {
+/// A client of another server, as the administrator.
+pub fn connect(context: &ServerContext, url: &str) -> Option<Https> {
     let credentials = context.credentials.borrow().clone();
     let config = Kubeconfig {
         server: url.into(),
@@ -61,7 +62,11 @@ async fn probe(context: &ServerContext, url: &str) -> Option<StatusCode> {
         client_key: credentials.admin.key.clone().into(),
         ..Kubeconfig::default()
     };
-    let https = Https::new(&config).ok()?;
+    Https::new(&config).ok()
+}
+
+async fn probe(context: &ServerContext, url: &str) -> Option<StatusCode> {
+    let https = connect(context, url)?;
     let request = Request::get("/readyz").body(Bytes::new()).ok()?;
     Some(https.call(request).await.ok()?.status())
 }

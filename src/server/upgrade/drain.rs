@@ -1,0 +1,67 @@
+//! The cordon and the drain of one node.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use kelson_managed::cluster::kubernetes::{Kubernetes, Refused};
+use kelson_objects::core::Pod;
+use kelson_wire::kube::{Gvr, ListParams, PatchKind};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use crate::remote::cluster::{ClusterApi, retry};
+
+/// Marks a cordon as the upgrade's own. It is set and removed in the same write as the cordon.
+const OWN_CORDON: &str = "kelson.dev/cordoned-for-upgrade";
+
+/// Cordons a node unless it is cordoned, or ends a cordon that an upgrade has set.
+pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result<()> {
+    let node = api.node(name).await?;
+    let is_own = node.metadata().annotations().contains_key(OWN_CORDON);
+    let must_change = if is_wanted { !node.spec().unschedulable() } else { is_own };
+    if must_change {
+        let annotations = json!({OWN_CORDON: is_wanted.then_some("true")});
+        let metadata = json!({"resourceVersion": node.metadata().resource_version(), "annotations": annotations});
+        let patch = json!({"metadata": metadata, "spec": {"unschedulable": is_wanted}});
+        api.client.patch::<IgnoredAny>(&Gvr::NODES, "", name, "", PatchKind::Merge, &patch).await?;
+    }
+    Ok(())
+}
+
+/// The pods that an eviction would end for good, as `namespace/name`. A mirror pod has its Node as controller.
+pub async fn bare_pods(api: &ClusterApi, node: &str) -> Result<Vec<String>> {
+    let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
+    let pods = api.client.list::<Pod>(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?;
+    let bare = pods.items.iter().map(Pod::metadata).filter(|pod| {
+        pod.deletion_timestamp().is_empty()
+            && !pod.owner_references().iter().any(|owner| owner.controller() == Some(true))
+    });
+    Ok(bare.map(|pod| format!("{}/{}", pod.namespace(), pod.name())).collect())
+}
+
+pub fn refuse_bare(pods: &[String]) -> Result<()> {
+    ensure!(pods.is_empty(), "no controller would create {} again: use --evict-bare-pods", pods.join(", "));
+    Ok(())
+}
+
+/// Evicts the pods of a cordoned node as their disruption budgets allow, and waits for their end.
+pub async fn evict(api: &ClusterApi, node: &str, limit: Duration) -> Result<()> {
+    let mut kubernetes = Kubernetes::with_transport(api.transport.clone());
+    kubernetes.client = api.client.clone();
+    let mut round = 0;
+    let mut reported = String::new();
+    let attempt = async || {
+        round += 1;
+        let mut remaining = kubernetes.evict_all(node, round, &Refused::default()).await?;
+        remaining.blocked.sort();
+        let blocked = remaining.blocked.join(", ");
+        if !blocked.is_empty() && blocked != reported {
+            eprintln!("{node}: waiting for the PodDisruptionBudget of {blocked}");
+            reported.clone_from(&blocked);
+        }
+        ensure!(blocked.is_empty(), "a PodDisruptionBudget keeps {blocked}: see `kubectl get pdb -A`");
+        ensure!(remaining.leaving == 0, "pods are still ending ({}): raise --drain-timeout", remaining.leaving);
+        Ok(())
+    };
+    retry(limit, attempt).await
+}

@@ -1,0 +1,232 @@
+//! `kelson server upgrade`: new packages for the servers of a cluster and then for its workers, over SSH.
+//!
+//! Invariants:
+//!
+//! 1. Nothing changes before all machines have passed their checks, or after the first failure.
+//! 2. One machine is out of service at a time, and only while all other servers are ready.
+//! 3. No worker is ahead of a server, and no kubelet ahead of the cluster's Kubernetes version.
+//! 4. Pods leave only by eviction, and only a cordon of an upgrade is ended.
+//! 5. The progress is on the machines and their Nodes, so the command continues after an end at any point.
+
+mod drain;
+mod flags;
+mod one_machine;
+mod order;
+mod survey;
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, anyhow, ensure};
+use futures_util::{StreamExt, stream};
+use kelson_client::kubeconfig::SearchPath;
+use kelson_server::{ClusterStatus, DataDir};
+
+use crate::progress::during;
+use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, retry};
+use crate::remote::machine::{ClusterLock, check_distinct};
+use crate::remote::packages::{PackageKind, Packages, Release};
+use crate::remote::{CONCURRENCY, step};
+use crate::{client, output};
+pub use flags::UpgradeFlags;
+use one_machine::MachineUpgrade;
+use survey::{KUBERNETES_PATH, Target, check_kubelet};
+
+struct ClusterUpgrade {
+    api: ClusterApi,
+    flags: UpgradeFlags,
+    lock: ClusterLock,
+    targets: Vec<Target>,
+    /// The Kubernetes version to which the cluster has yet to move.
+    move_to: Option<Release>,
+}
+
+/// One round over the machines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    /// The package `kelson` on the servers, so that all know the next Kubernetes version.
+    BeforeMove,
+    Everything,
+}
+
+pub async fn run(flags: UpgradeFlags, dir: &DataDir) -> Result<()> {
+    let mut upgrade =
+        ClusterUpgrade::plan(flags, dir).await.map_err(|error| anyhow!("{error:#}\nnothing was changed"))?;
+    upgrade.print_table();
+    if !upgrade.targets.iter().any(Target::is_pending) {
+        println!("nothing to upgrade");
+        return Ok(());
+    }
+    if upgrade.servers().count() < 3 && upgrade.servers().any(Target::is_pending) {
+        println!("with fewer than three servers, the API is away while one restarts");
+    }
+    if upgrade.flags.dry_run {
+        return Ok(());
+    }
+
+    let ended = upgrade.execute().await;
+    upgrade.print_table();
+    ended.map_err(|error| anyhow!("{error:#}\nthe upgrade has stopped; the same command continues it"))
+}
+
+async fn connect(flags: &UpgradeFlags, dir: &DataDir) -> Result<(ClusterApi, ClusterStatus)> {
+    let names_another = flags.context.is_some() || std::env::var_os("KUBECONFIG").is_some();
+    let of_server = Some(dir.admin_kubeconfig()).filter(|file| file.exists() && !names_another);
+    let file = flags.kubeconfig.clone().or(of_server);
+    let context = flags.context.clone();
+    let load = move || SearchPath::new(file.as_deref()).rest_config(context.as_deref(), None);
+    let url = load()?.config.server;
+
+    let api = ClusterApi::new("kelson-upgrade", Box::new(move || client::transport(&load()?)));
+    let remedy = "--kubeconfig takes the admin.kubeconfig of a `kelson server` that runs";
+    let status = api.status().await.with_context(|| format!("{url} lists no servers ({remedy})"))?;
+    Ok((api, status))
+}
+
+impl ClusterUpgrade {
+    async fn plan(flags: UpgradeFlags, dir: &DataDir) -> Result<ClusterUpgrade> {
+        let packages = Packages::read(&flags.packages)?;
+        let (api, status) = connect(&flags, dir).await?;
+        let nodes = retry(API_PATIENCE, async || api.real_nodes().await).await?;
+        let mut targets = survey::targets(&status, &nodes, &flags)?;
+        let lock = targets.first().context("the cluster has no servers")?.machine.lock().await?;
+
+        let inspections = targets.iter_mut().map(async |target| {
+            let inspected = target.inspect(&api, &packages, &flags).await;
+            inspected.err().map(|error| format!("{}: {error:#}", target.machine.name))
+        });
+        let findings = stream::iter(inspections).buffered(CONCURRENCY).filter_map(std::future::ready);
+        let findings: Vec<String> = during("checking the machines", findings.collect()).await;
+        ensure!(findings.is_empty(), "{}", findings.join("\n"));
+        check_distinct(targets.iter().map(|target| (&target.machine, &target.facts)))?;
+        check_servers(&status, |name| targets.iter().any(|one| one.machine.name == name && one.facts.is_unfinished))?;
+
+        let (present, behind) = retry(API_PATIENCE, async || survey::kubernetes_version(&api).await).await?;
+        let wanted = flags.to_kubernetes.map_or(present, |version| Release(1, version.minor, version.patch));
+        ensure!(wanted.may_follow(present), "Kubernetes {present} cannot go back, or skip a minor version to {wanted}");
+        let move_to = Some(wanted).filter(|wanted| *wanted != present);
+        if move_to.is_some() {
+            ensure!(behind.is_empty(), "finish the earlier move first, with --to-kubernetes {present}");
+            for (name, node) in &nodes {
+                let kubelet = Release::parse(node.status().node_info().kubelet_version());
+                let older = kubelet.filter(|kubelet| *kubelet < wanted);
+                older.map_or(Ok(()), |kubelet| check_kubelet(kubelet, wanted)).with_context(|| name.clone())?;
+            }
+        }
+        for server in targets.iter_mut().filter(|target| target.machine.is_server) {
+            server.is_behind = move_to.is_some() || behind.contains(&server.machine.name);
+        }
+
+        targets.sort_by_key(|target| target.candidate(&status).rank());
+        let upgrade = ClusterUpgrade { api, flags, lock, targets, move_to };
+        upgrade.try_packages(wanted).await?;
+        println!("Kubernetes {present}{}", move_to.map(|wanted| format!(" moves to {wanted}")).unwrap_or_default());
+        Ok(upgrade)
+    }
+
+    /// Runs the program of each file on the first machine that needs it.
+    async fn try_packages(&self, kubernetes: Release) -> Result<()> {
+        let mut tried = std::collections::BTreeSet::new();
+        for Target { machine, missing, .. } in &self.targets {
+            for package in missing.iter().filter(|package| tried.insert(&package.digest)) {
+                let what = format!("trying {}", package.path.display());
+                let version = step(&machine.name, &what, machine.try_package(package)).await?;
+                if package.kind == PackageKind::Node {
+                    check_kubelet(version, kubernetes)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn servers(&self) -> impl Iterator<Item = &Target> {
+        self.targets.iter().filter(|target| target.machine.is_server)
+    }
+
+    async fn execute(&mut self) -> Result<()> {
+        // The backups of repeated attempts would displace the one that the earlier release can restore.
+        let is_untouched = |server: &Target| server.is_pending() && !server.facts.is_unfinished;
+        if !self.flags.no_backup && self.servers().all(is_untouched) {
+            retry(API_PATIENCE, async || self.api.status().await).await?;
+            let made = during("backup", self.api.post::<String>("/kelson/v1/backups")).await;
+            println!("backup {}", made.context("no backup was made (--no-backup goes on without one)")?);
+        }
+
+        if let Some(version) = self.move_to {
+            self.run_pass(Pass::BeforeMove).await?;
+            let path = format!("{KUBERNETES_PATH}/{version}");
+            let record = retry(API_PATIENCE, async || self.api.post::<()>(&path).await);
+            step("cluster", &format!("moving to Kubernetes {version}"), record).await?;
+        }
+        self.run_pass(Pass::Everything).await
+    }
+
+    async fn run_pass(&mut self, pass: Pass) -> Result<()> {
+        let is_due = |target: &Target| match pass {
+            Pass::Everything => target.is_pending(),
+            Pass::BeforeMove => {
+                target.machine.is_server
+                    && (target.facts.is_unfinished || target.missing_of(PackageKind::Kelson).is_some())
+            }
+        };
+        let total = self.targets.iter().filter(|target| is_due(target)).count();
+        for number in 1..=total {
+            // The leader can change at any time.
+            let status = retry(API_PATIENCE, async || self.api.status().await).await?;
+            let due = self.targets.iter().enumerate().filter(|(_, target)| is_due(target));
+            let Some((index, target)) = due.min_by_key(|(_, target)| target.candidate(&status).rank()) else { break };
+            let (packages, later): (Vec<_>, Vec<_>) = target
+                .missing
+                .iter()
+                .cloned()
+                .partition(|one| pass == Pass::Everything || one.kind == PackageKind::Kelson);
+
+            let started = Instant::now();
+            let upgraded = self.targets.iter().filter(|other| other.spent.is_some());
+            let upgraded = upgraded.map(|other| other.machine.name.as_str()).collect();
+            let upgrade = MachineUpgrade { api: &self.api, flags: &self.flags, lock: &self.lock, target, upgraded };
+            let ended = upgrade.run(&packages).await;
+
+            let target = &mut self.targets[index];
+            *target.spent.get_or_insert_default() += started.elapsed();
+            target.has_failed = ended.is_err();
+            ended?;
+            target.facts.release =
+                target.missing_of(PackageKind::Kelson).map(|new| new.release).or(target.facts.release);
+            target.facts.is_unfinished = false;
+            target.missing = later;
+            target.is_behind &= pass == Pass::BeforeMove;
+            eprintln!("{}: done ({number} of {total})", target.machine.name);
+        }
+        Ok(())
+    }
+
+    fn print_table(&self) {
+        let mut table = output::table(["NAME", "ROLE", "HOST", "VERSION", "STATE", "TIME", "TO DO"]);
+        for target in &self.targets {
+            let Target { machine, facts, .. } = target;
+            let state = match target.is_pending() {
+                true if target.has_failed => "failed",
+                true if facts.is_unfinished => "unfinished",
+                true => "pending",
+                false if target.spent.is_some() => "upgraded",
+                false => "current",
+            };
+            let mut steps = Vec::from_iter(target.needs_drain(&self.flags).then(|| "drain".to_owned()));
+            steps.extend(target.missing.iter().map(|package| format!("{} {}", package.kind.name(), package.release)));
+            steps.extend(target.is_pending().then(|| "restart".to_owned()));
+            table.add_row([
+                machine.name.clone(),
+                if machine.is_server { "server" } else { "worker" }.into(),
+                machine.ssh.destination.to_string(),
+                facts.release.map_or_else(|| "unknown".into(), |release| release.to_string()),
+                state.into(),
+                target.spent.map(|spent| format!("{} s", spent.as_secs())).unwrap_or_default(),
+                steps.join(", "),
+            ]);
+        }
+        for name in &self.flags.skip {
+            table.add_row([name.as_str(), "worker", "", "", "skipped"]);
+        }
+        println!("{table}");
+    }
+}

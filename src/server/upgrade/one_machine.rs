@@ -1,0 +1,101 @@
+//! The steps on one machine: upload, drain, install, wait, uncordon, record.
+
+use anyhow::{Context, Result, ensure};
+
+use super::drain;
+use super::flags::UpgradeFlags;
+use super::survey::Target;
+use crate::progress::during;
+use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, is_ready, retry};
+use crate::remote::machine::ClusterLock;
+use crate::remote::packages::{Package, Release};
+use crate::remote::step;
+
+pub struct MachineUpgrade<'a> {
+    pub api: &'a ClusterApi,
+    pub flags: &'a UpgradeFlags,
+    pub lock: &'a ClusterLock,
+    pub target: &'a Target,
+    /// The nodes that this command has upgraded.
+    pub upgraded: Vec<&'a str>,
+}
+
+impl MachineUpgrade<'_> {
+    pub async fn run(&self, packages: &[Package]) -> Result<()> {
+        let machine = &self.target.machine;
+        let name = &machine.name;
+        let kubelet = step(name, "preparing", machine.stage(packages)).await?;
+        if let Err(error) = self.vacate().await {
+            // The next command discards the files in any case.
+            let _ = machine.discard().await;
+            // The machine is unchanged, so it can take pods again.
+            if !self.target.facts.is_unfinished
+                && let Err(cause) = self.set_cordon(false).await
+            {
+                eprintln!("{name} may still be cordoned: {cause:#}");
+            }
+            return Err(error);
+        }
+
+        step(name, if packages.is_empty() { "restarting" } else { "installing" }, machine.activate(packages)).await?;
+        step(name, "waiting until it is ready", machine.watch_start(self.until_ready(kubelet))).await?;
+        self.set_cordon(false).await.with_context(|| format!("{name}: uncordoning"))?;
+        machine.finish(packages).await.with_context(|| name.clone())
+    }
+
+    /// All that precedes the first change of the machine.
+    async fn vacate(&self) -> Result<()> {
+        let name = &self.target.machine.name;
+        if self.target.needs_drain(self.flags) {
+            step(name, "checking the others", self.until_others_are_ready()).await?;
+            step(name, "draining", during(name, self.drain())).await?;
+        }
+        // A drain can take minutes, so the check that protects the quorum comes after it.
+        step(name, "checking the quorum", self.until_others_are_ready()).await
+    }
+
+    async fn drain(&self) -> Result<()> {
+        let name = &self.target.machine.name;
+        self.set_cordon(true).await?;
+        // Without a kubelet no pod ends, and only the installation can bring it back.
+        if self.target.facts.is_unfinished && !self.target.node.as_ref().is_some_and(is_ready) {
+            return Ok(());
+        }
+        if !self.flags.evict_bare_pods {
+            drain::refuse_bare(&retry(API_PATIENCE, async || drain::bare_pods(self.api, name).await).await?)?;
+        }
+        drain::evict(self.api, name, self.flags.drain_timeout).await
+    }
+
+    async fn set_cordon(&self, is_wanted: bool) -> Result<()> {
+        if self.target.node.is_none() {
+            return Ok(());
+        }
+        retry(API_PATIENCE, async || drain::set_cordon(self.api, &self.target.machine.name, is_wanted).await).await
+    }
+
+    /// A release that fails only after a while must not reach all machines.
+    async fn until_others_are_ready(&self) -> Result<()> {
+        let check = async || {
+            let nodes = self.api.real_nodes().await?;
+            for name in &self.upgraded {
+                ensure!(nodes.get(*name).is_none_or(is_ready), "{name} is no longer Ready since its upgrade");
+            }
+            check_servers(&self.api.status().await?, |name| name == self.target.machine.name)
+        };
+        retry(self.flags.ready_timeout, check).await?;
+        self.lock.check()
+    }
+
+    async fn until_ready(&self, kubelet: Option<Release>) -> Result<()> {
+        let name = &self.target.machine.name;
+        let limit = self.flags.ready_timeout;
+        if self.target.machine.is_server {
+            retry(limit, async || check_servers(&self.api.status().await?, |other| other != name)).await?;
+        }
+        if self.target.node.is_some() {
+            self.api.wait_for_node(name, kubelet, limit).await?;
+        }
+        Ok(())
+    }
+}

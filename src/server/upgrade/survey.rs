@@ -1,0 +1,165 @@
+//! The machines of a cluster, and the checks before the first change.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use kelson_objects::core::Node;
+use kelson_objects::{Map, json_object};
+use kelson_server::ClusterStatus;
+
+use super::drain;
+use super::flags::UpgradeFlags;
+use super::order::Candidate;
+use crate::remote::cluster::{API_PATIENCE, ClusterApi, is_ready, retry};
+use crate::remote::machine::{MachineFacts, RemoteMachine};
+use crate::remote::packages::{Package, PackageKind, Packages, Release};
+use crate::remote::ssh::Ssh;
+
+pub const KUBERNETES_PATH: &str = "/kelson/v1/kubernetes";
+/// A kubelet may be so many minor versions older than the API server, and never newer.
+const MAX_KUBELET_SKEW: u32 = 3;
+
+/// A machine, and what remains to be done on it.
+pub struct Target {
+    pub machine: RemoteMachine,
+    /// As it was at the beginning; `None` for a server with `--no-node`.
+    pub node: Option<Node>,
+    pub facts: MachineFacts,
+    pub missing: Vec<Package>,
+    /// Whether this server still serves an earlier Kubernetes version than the cluster has.
+    pub is_behind: bool,
+    /// Time that this command has spent on it.
+    pub spent: Option<Duration>,
+    pub has_failed: bool,
+}
+
+impl Target {
+    pub fn is_pending(&self) -> bool {
+        !self.missing.is_empty() || self.is_behind || self.facts.is_unfinished
+    }
+
+    pub fn missing_of(&self, kind: PackageKind) -> Option<&Package> {
+        self.missing.iter().find(|package| package.kind == kind)
+    }
+
+    /// A restart without new programs disturbs no pod.
+    pub fn needs_drain(&self, flags: &UpgradeFlags) -> bool {
+        self.node.is_some() && !flags.no_drain && !self.missing.is_empty()
+    }
+
+    pub fn candidate(&self, status: &ClusterStatus) -> Candidate {
+        let is_leader = status.servers.iter().any(|server| server.name == self.machine.name && server.role == "leader");
+        Candidate { is_server: self.machine.is_server, is_leader, is_unfinished: self.facts.is_unfinished }
+    }
+
+    /// Finds what the machine lacks, and checks that it can be upgraded.
+    pub async fn inspect(&mut self, api: &ClusterApi, packages: &Packages, flags: &UpgradeFlags) -> Result<()> {
+        self.facts = self.machine.facts().await?;
+        self.check_identity()?;
+        let is_needed = |kind: &PackageKind| *kind == PackageKind::Kelson || self.node.is_some();
+        let kinds: Vec<_> = PackageKind::ALL.into_iter().filter(is_needed).filter(|kind| packages.has(*kind)).collect();
+        self.missing = self.facts.missing(packages, &kinds)?;
+
+        let Target { machine, facts, .. } = &*self;
+        let has_manager = flags.restart_command.is_some() || facts.unit_state.is_some();
+        ensure!(has_manager, "it has no systemd: use --restart-command");
+        // A failed installation can leave any state, and the earlier release may repair it.
+        if !facts.is_unfinished {
+            let is_active = flags.restart_command.is_some() || facts.unit_state.as_deref() == Some("active");
+            ensure!(is_active, "the unit {} is not active: start it, or use --restart-command", machine.unit());
+            ensure!(self.node.as_ref().is_none_or(is_ready), "the node is not Ready: repair it, or --skip a worker");
+            let present = facts.release.context("it has no kelson that runs in /usr/bin or /usr/local/bin")?;
+            if let Some(wrong) = self.missing.iter().find(|package| !package.release.may_follow(present)) {
+                bail!("it has Kelson {present}: {} would go back, or skip a minor release", wrong.release);
+            }
+        }
+        if self.needs_drain(flags) && !flags.evict_bare_pods {
+            drain::refuse_bare(&retry(API_PATIENCE, async || drain::bare_pods(api, &machine.name).await).await?)?;
+        }
+        Ok(())
+    }
+
+    /// A private address can lead to another machine here than in the node's own network.
+    fn check_identity(&self) -> Result<()> {
+        let Some(node) = &self.node else { return Ok(()) };
+        let has_address = internal_address(node).is_none_or(|address| self.facts.addresses.contains(&address));
+        let is_same_boot = !is_ready(node) || node.status().node_info().boot_id() == self.facts.boot_id;
+        let RemoteMachine { name, ssh, .. } = &self.machine;
+        ensure!(has_address && is_same_boot, "{} is another machine: use --host {name}=HOST", ssh.destination);
+        Ok(())
+    }
+}
+
+fn internal_address(node: &Node) -> Option<IpAddr> {
+    node.status().addresses().iter().find(|address| address.r#type() == "InternalIP")?.address().parse().ok()
+}
+
+/// The servers and then the workers, each sorted by name.
+pub fn targets(status: &ClusterStatus, nodes: &BTreeMap<String, Node>, flags: &UpgradeFlags) -> Result<Vec<Target>> {
+    let is_server = |name: &String| status.servers.iter().any(|server| server.name == *name);
+    for name in &flags.skip {
+        ensure!(nodes.contains_key(name) && !is_server(name), "--skip: {name} is no worker of this cluster");
+    }
+    for (name, _) in &flags.host {
+        ensure!(nodes.contains_key(name) || is_server(name), "--host: {name} is no machine of this cluster");
+    }
+
+    let host = |url: &str| Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned());
+    let servers = status.servers.iter().map(|server| (&server.name, host(&server.url)));
+    let workers = nodes.iter().filter(|(name, _)| !is_server(name) && !flags.skip.contains(name));
+    let workers = workers.map(|(name, node)| (name, internal_address(node).map(|address| address.to_string())));
+    let target = |(name, address): (&String, Option<String>)| {
+        let given = flags.host.iter().rfind(|(other, _)| other == name).map(|(_, destination)| destination.clone());
+        let destination = given.or_else(|| address?.parse().ok());
+        let destination = destination.with_context(|| format!("{name} has no address: use --host {name}=HOST"))?;
+        Ok(Target {
+            machine: RemoteMachine {
+                name: name.clone(),
+                is_server: is_server(name),
+                ssh: Ssh { flags: flags.ssh.clone(), destination },
+                restart_command: flags.restart_command.clone(),
+            },
+            node: nodes.get(name).cloned(),
+            facts: MachineFacts::default(),
+            missing: Vec::new(),
+            is_behind: false,
+            spent: None,
+            has_failed: false,
+        })
+    };
+    servers.chain(workers).map(target).collect()
+}
+
+/// The fields of [`KUBERNETES_PATH`] and of `/version`.
+#[json_object]
+struct VersionDocument {
+    git_version: String,
+    servers: Map<String>,
+}
+
+/// The Kubernetes version of the cluster, and the servers that serve another one until their next start.
+pub async fn kubernetes_version(api: &ClusterApi) -> Result<(Release, Vec<String>)> {
+    let document: VersionDocument = match api.client.get_path(KUBERNETES_PATH, &[]).await {
+        // Earlier releases lack the route.
+        Err(error) if error.is_not_found() => api.client.get_path("/version", &[]).await?,
+        answered => answered?,
+    };
+    let version = Release::parse(document.git_version()).context("the cluster names no Kubernetes version")?;
+    let behind = document.servers().iter().filter(|(_, served)| Release::parse(served) != Some(version));
+    Ok((version, behind.map(|(name, _)| name.into()).collect()))
+}
+
+/// Checks a kubelet against Kubernetes' version skew policy.
+pub fn check_kubelet(kubelet: Release, cluster: Release) -> Result<()> {
+    let minor = kubelet.1;
+    ensure!(
+        minor <= cluster.1,
+        "the kubelet {kubelet} is newer than the cluster's Kubernetes {cluster}: add --to-kubernetes 1.{minor}, or \
+         leave out the package kelson-node"
+    );
+    let is_recent = cluster.1 - minor <= MAX_KUBELET_SKEW;
+    ensure!(is_recent, "the kubelet {kubelet} is too old for Kubernetes {cluster}: install a newer kelson-node first");
+    Ok(())
+}

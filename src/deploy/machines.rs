@@ -138,7 +138,7 @@ impl Deployment<'_> {
         self.lock.check()?;
 
         let install = async {
-            if !one.has_settings() || one.facts.is_unfinished || (machine.is_server && !one.facts.is_member) {
+            if !one.has_settings() || (machine.is_server && !one.facts.is_member) {
                 let files = one.files(self.invite(one).await?.as_ref());
                 let mut words = vec!["configure", &one.owner];
                 words.extend(files.iter().flat_map(|(file, text)| [*file, text]));
@@ -156,8 +156,7 @@ impl Deployment<'_> {
             self.api.wait_for_node(name, kubelet, self.limit).await
         };
         step(name, "waiting until it is ready", machine.watch_start(ready)).await?;
-        machine.finish(&one.missing).await?;
-        machine.call(&["configured", machine.unit(), &one.digest()]).await?;
+        machine.finish(&one.missing, Some(&one.digest())).await.with_context(|| name.clone())?;
         self.label(one).await
     }
 

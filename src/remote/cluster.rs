@@ -122,7 +122,7 @@ impl ClusterApi {
         let mut renewals = 0;
         let check = async || {
             let lease = self.client.get::<Lease>(&Gvr::LEASES, "kube-node-lease", name).await;
-            let time = lease.context("its kubelet has not reported")?.spec().renew_time().to_owned();
+            let time = lease.context("its kubelet has not reported")?.spec().renew_time().map(String::from);
             renewals += usize::from(renewed_at.replace(time.clone()).is_some_and(|earlier| earlier != time));
             ensure!(renewals >= LEASE_RENEWALS, "its kubelet has not reported since the start");
 

@@ -201,9 +201,9 @@ impl RemoteMachine {
         }
     }
 
-    /// Records that the machine is ready with these packages.
-    pub async fn finish(&self, packages: &[Package]) -> Result<()> {
-        let mut words = vec!["finish"];
+    /// Records that the machine is ready with these packages. A digest of `settings` also enables its unit.
+    pub async fn finish(&self, packages: &[Package], settings: Option<&str>) -> Result<()> {
+        let mut words = vec!["finish", self.unit(), settings.unwrap_or_default()];
         words.extend(packages.iter().flat_map(|package| [package.kind.name(), &package.digest]));
         self.call(&words).await.map(drop)
     }

@@ -1,4 +1,4 @@
-# shellcheck shell=sh
+#!/bin/sh
 # The operations of machine.rs. They run as root; the call of one of them is appended to this text.
 set -eu
 umask 022
@@ -46,7 +46,7 @@ exclusively() {
 
 apt_install() {
   apt-get install -y -q --reinstall --allow-downgrades --no-remove -o DPkg::Lock::Timeout=300 \
-    -o APT::Sandbox::User=root -o Dpkg::Options::=--force-confold "$@" "$staged"/*.deb
+    -o APT::Sandbox::User=root -o Dpkg::Options::=--force-confold "$@"
 }
 
 # Ends with its input, or two minutes after the last byte.
@@ -56,6 +56,12 @@ lock() {
   flock -w 3 9 || fail "another upgrade or deployment of this cluster is running: wait for its end"
   echo held
   while [ -n "$(timeout 120 head -c 1)" ]; do :; done
+}
+
+occupied() {
+  for file in /etc/kelson/server.yaml /etc/kelson/node.env "$server_data/store" /var/lib/kelson/node/config; do
+    if [ -e "$file" ]; then echo "occupied=$file"; fi
+  done
 }
 
 # facts UNIT: prints lines of the form KEY=VALUE, and changes nothing.
@@ -71,9 +77,7 @@ facts() {
   if command -v apt-get >/dev/null; then echo apt=; fi
   if [ -d /run/systemd/system ]; then echo "unit=$(systemctl is-active "$1")"; fi
   if [ -e "$server_data/server-token" ]; then echo member=; fi
-  for file in /etc/kelson/server.yaml /etc/kelson/node.env "$server_data/store" /var/lib/kelson/node/config; do
-    if [ -e "$file" ]; then echo "occupied=$file"; fi
-  done
+  occupied
   for key in unfinished owner settings; do
     if [ -e "$state/$key" ]; then echo "$key=$(cat "$state/$key")"; fi
   done
@@ -106,15 +110,15 @@ fetch_dependencies() {
   exclusively
   # A power cut during an installation leaves dpkg in a state that apt refuses.
   if [ -e "$state/unfinished" ]; then (logged dpkg --configure --pending --force-confold) 2>/dev/null || true; fi
-  (logged apt_install --download-only) 2>/dev/null && return
+  (logged apt_install --download-only "$staged"/*.deb) 2>/dev/null && return
   logged apt-get update -q
-  logged apt_install --download-only
+  logged apt_install --download-only "$staged"/*.deb
 }
 
 install_staged() {
   for file in "$staged"/*; do
     case $file in
-      *.deb) apt_install; return ;;
+      *.deb) apt_install "$staged"/*.deb; return ;;
       *.tar.gz) tar -xzf "$file" --strip-components=1 --no-overwrite-dir --keep-directory-symlink -C /usr/local || return ;;
     esac
   done
@@ -152,19 +156,14 @@ configure() {
   exclusively
   : >"$state/unfinished"
   write_private "$state/owner" "$1"
+  # The digest no longer describes the files. Its presence still shows that the machine has joined.
+  if [ -e "$state/settings" ] && [ -n "$(occupied)" ]; then : >"$state/settings"; else rm -f "$state/settings"; fi
   shift
   mkdir -p /etc/kelson
   while [ $# -gt 0 ]; do
     write_private "/etc/kelson/$1" "$2"
     shift 2
   done
-}
-
-# configured UNIT DIGEST: a member needs the token of servers no longer.
-configured() {
-  systemctl enable --quiet "$1"
-  rm -f /etc/kelson/join-token
-  write_private "$state/settings" "$2"
 }
 
 restarts() {
@@ -181,12 +180,20 @@ check_program() {
   [ "$running" = "$installed" ] || fail "$1 runs $running: change its ExecStart to $installed"
 }
 
-# finish [PACKAGE DIGEST]...
+# finish UNIT SETTINGS [PACKAGE DIGEST]...: SETTINGS is a digest for a deployment, and empty for an upgrade.
 finish() {
+  unit=$1 settings=$2
+  shift 2
   while [ $# -gt 0 ]; do
     write_private "$state/$1" "$(stamp "$1") $2"
     shift 2
   done
+  if [ -n "$settings" ]; then
+    systemctl enable --quiet "$unit"
+    # A member needs the token of servers no longer.
+    rm -f /etc/kelson/join-token
+    write_private "$state/settings" "$settings"
+  fi
   rm -f "$state/unfinished" "$state/log"
 }
 

@@ -141,3 +141,25 @@ fn a_backup_restores_objects_and_keys_only_with_the_token() {
     assert!(create(&old, "new") > last_revision + 1_000_000);
     stop(program);
 }
+
+#[test]
+fn machines_and_packages_that_do_not_fit_are_refused_before_any_connection() {
+    let user = User::new();
+    write_model(&user, 1, &json!({}));
+    for name in ["kelson_0.2.0_amd64.deb", "kelson-node_0.3.0_amd64.deb"] {
+        std::fs::write(user.path(name), "").expect("a package");
+    }
+    let agents = "--agent pool=b.invalid --agent pool=c.invalid";
+    for (flags, reason) in [
+        (format!("{agents} --master d.invalid"), "masterProfile.count is 1"),
+        (format!("{agents} --agent other=d.invalid"), "no pool other"),
+        ("--agent pool=b.invalid".into(), "the count of pool is 2"),
+        ("--agent pool=-v".into(), "expected [USER@]HOST"),
+        (format!("{agents} --package model.json"), "the name of its release"),
+        (format!("{agents} --package kelson-node_0.3.0_amd64.deb"), "different releases"),
+    ] {
+        let refusal = user.refusal(&format!("{DEPLOY} --master a.invalid --package kelson_0.2.0_amd64.deb {flags}"));
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+    assert!(user.refusal(&format!("{DEPLOY} --ssh-user admin")).contains("need --master"));
+}

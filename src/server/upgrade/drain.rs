@@ -33,7 +33,7 @@ pub async fn bare_pods(api: &ClusterApi, node: &str) -> Result<Vec<String>> {
     let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
     let pods = api.client.list::<Pod>(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?;
     let bare = pods.items.iter().map(Pod::metadata).filter(|pod| {
-        pod.deletion_timestamp().is_empty()
+        pod.deletion_timestamp().is_none()
             && !pod.owner_references().iter().any(|owner| owner.controller() == Some(true))
     });
     Ok(bare.map(|pod| format!("{}/{}", pod.namespace(), pod.name())).collect())

@@ -29,6 +29,9 @@ pub struct UpgradeFlags {
     /// Context of the kubeconfig [default: the current one].
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
+    /// URL of another server than that of the kubeconfig, if that one is down.
+    #[arg(long, value_name = "URL")]
+    pub server: Option<String>,
     /// Worker to leave as it is.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub skip: Vec<String>,

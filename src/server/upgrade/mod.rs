@@ -38,6 +38,7 @@ struct ClusterUpgrade {
     targets: Vec<Target>,
     /// The Kubernetes version to which the cluster has yet to move.
     move_to: Option<Release>,
+    needs_backup: bool,
 }
 
 /// One round over the machines.
@@ -73,11 +74,18 @@ async fn connect(flags: &UpgradeFlags, dir: &DataDir) -> Result<(ClusterApi, Clu
     let of_server = Some(dir.admin_kubeconfig()).filter(|file| file.exists() && !names_another);
     let file = flags.kubeconfig.clone().or(of_server);
     let context = flags.context.clone();
-    let load = move || SearchPath::new(file.as_deref()).rest_config(context.as_deref(), None);
+    let server = flags.server.clone();
+    let load = move || {
+        let mut loaded = SearchPath::new(file.as_deref()).rest_config(context.as_deref(), None)?;
+        if let Some(url) = &server {
+            loaded.config.server.clone_from(url);
+        }
+        anyhow::Ok(loaded)
+    };
     let url = load()?.config.server;
 
     let api = ClusterApi::new("kelson-upgrade", Box::new(move || client::transport(&load()?)));
-    let remedy = "--kubeconfig takes the admin.kubeconfig of a `kelson server` that runs";
+    let remedy = "--kubeconfig takes the admin.kubeconfig of a `kelson server`, and --server the URL of another one";
     let status = api.status().await.with_context(|| format!("{url} lists no servers ({remedy})"))?;
     Ok((api, status))
 }
@@ -116,8 +124,14 @@ impl ClusterUpgrade {
             server.is_behind = move_to.is_some() || behind.contains(&server.machine.name);
         }
 
+        // The backups of repeated attempts would displace the one that the earlier release can restore.
+        let servers = || targets.iter().filter(|target| target.machine.is_server);
+        let lacking = servers().filter(|server| server.missing_of(PackageKind::Kelson).is_some()).count();
+        let is_beginning = lacking == servers().count() || (lacking == 0 && move_to.is_some());
+        let needs_backup = is_beginning && !flags.no_backup && !servers().any(|server| server.facts.is_unfinished);
+
         targets.sort_by_key(|target| target.candidate(&status).rank());
-        let upgrade = ClusterUpgrade { api, flags, lock, targets, move_to };
+        let upgrade = ClusterUpgrade { api, flags, lock, targets, move_to, needs_backup };
         upgrade.try_packages(wanted).await?;
         println!("Kubernetes {present}{}", move_to.map(|wanted| format!(" moves to {wanted}")).unwrap_or_default());
         Ok(upgrade)
@@ -143,9 +157,7 @@ impl ClusterUpgrade {
     }
 
     async fn execute(&mut self) -> Result<()> {
-        // The backups of repeated attempts would displace the one that the earlier release can restore.
-        let is_untouched = |server: &Target| server.is_pending() && !server.facts.is_unfinished;
-        if !self.flags.no_backup && self.servers().all(is_untouched) {
+        if self.needs_backup {
             retry(API_PATIENCE, async || self.api.status().await).await?;
             let made = during("backup", self.api.post::<String>("/kelson/v1/backups")).await;
             println!("backup {}", made.context("no backup was made (--no-backup goes on without one)")?);

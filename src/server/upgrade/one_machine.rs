@@ -40,7 +40,7 @@ impl MachineUpgrade<'_> {
         step(name, if packages.is_empty() { "restarting" } else { "installing" }, machine.activate(packages)).await?;
         step(name, "waiting until it is ready", machine.watch_start(self.until_ready(kubelet))).await?;
         self.set_cordon(false).await.with_context(|| format!("{name}: uncordoning"))?;
-        machine.finish(packages).await.with_context(|| name.clone())
+        machine.finish(packages, None).await.with_context(|| name.clone())
     }
 
     /// All that precedes the first change of the machine.

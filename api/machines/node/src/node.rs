@@ -25,7 +25,7 @@ use crate::overrides::ProgramOverrides;
 use crate::password::{Claimant, Refused};
 use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
-use crate::runtime::ContainerRuntime;
+use crate::runtime::{ContainerRuntime, external};
 use crate::session::{Session, start_loop};
 use crate::{balancer, checks, dns, image, leave, network, proxy_token, tunnel};
 
@@ -97,7 +97,7 @@ impl RealNode {
     /// Boxed, so that only this crate compiles it.
     #[inline(never)]
     pub(crate) fn join(
-        self,
+        mut self,
         overrides: ProgramOverrides,
         stop: CancellationToken,
         ready: oneshot::Sender<()>,
@@ -108,8 +108,14 @@ impl RealNode {
             let enrolled = stop.run_until_cancelled(membership::enrol(layout, &self.bootstrap, &certificates)).await;
             let Some(Enrolment { mut proxy_token, membership }) = enrolled.transpose()? else { return Ok(()) };
             let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
+            self.machine.further.second = self.machine.further.second.or(overrides.ipv6_address.map(IpAddr::V6));
+            if let Some(Membership { info, .. }) = &membership {
+                let is_member = Membership::load(layout).is_some();
+                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, is_member);
+                let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
+            }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
-            if settings.features != NodeFeatures::default() {
+            if settings.features != NodeFeatures::default() || self.programs.endpoint.is_some() {
                 checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;
             }
             let mut tasks = NodeTasks::default();
@@ -164,11 +170,13 @@ impl RealNode {
     /// The settings, with those that a cluster of `kelson server` has for all of its nodes.
     fn settings_in(&self, info: Option<&ClusterInfo>) -> NodeSettings {
         let mut settings = self.settings.clone();
+        if let Some(endpoint) = &self.programs.endpoint {
+            settings.kubelet.insert("containerRuntimeEndpoint".into(), endpoint.to_string().into());
+        }
         if let Some(info) = info {
             settings.features = NodeFeatures::of(info);
-            if let Some(IpAddr::V4(address)) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS)
-            {
-                settings.cluster_dns = address;
+            if let Some(address) = info.cluster_dns.filter(|_| settings.cluster_dns == dns::DEFAULT_ADDRESS) {
+                settings.set_cluster_dns(address);
             }
         }
         settings
@@ -186,7 +194,16 @@ impl RealNode {
         };
         let RealNode { programs, machine, layout, .. } = self;
         let settings = self.settings_in(info);
-        Session { programs, machine, layout, settings, overrides, bootstrap, has_password: info.is_some() }
+        Session {
+            programs,
+            machine,
+            layout,
+            settings,
+            overrides,
+            bootstrap,
+            has_password: info.is_some(),
+            masquerades_ipv6: info.is_none_or(|info| info.has("ipv6-masquerade")),
+        }
     }
 
     /// Runs one session after the other, until a program fails for good.
@@ -197,7 +214,7 @@ impl RealNode {
         tasks: &mut NodeTasks,
         ready: oneshot::Sender<()>,
     ) -> Result<()> {
-        network::prepare()?;
+        network::prepare(&self.machine.families())?;
         if let Some(follower) = &follower {
             follower.membership.save(&self.layout)?;
         }
@@ -215,7 +232,7 @@ impl RealNode {
             session.write_files(info.as_ref())?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
-                self.start_runtime(wanted, overrides.ipv6_address.is_some(), &mut tasks.runtime).await?;
+                self.start_runtime(wanted, &mut tasks.runtime).await?;
             }
             let agents = session.start(&mut tasks.session).await?;
             let certificates = session.certificates();
@@ -259,7 +276,7 @@ impl RealNode {
     }
 
     /// Starts containerd, in place of an earlier one, and imports the images.
-    async fn start_runtime(&self, network: PodNetwork, has_ipv6: bool, tasks: &mut Tasks) -> Result<()> {
+    async fn start_runtime(&self, network: PodNetwork, tasks: &mut Tasks) -> Result<()> {
         take(tasks).stop().await?;
         let programs = &self.programs;
         let layout = &self.layout;
@@ -267,9 +284,12 @@ impl RealNode {
             PodNetwork::Vxlan => Some(network::pod_mtu(programs, self.machine.address).await),
             _ => None,
         };
+        layout.write("network.template", &files::network(layout, mtu, &self.machine.families()))?;
+        files::refresh_network(layout, &[])?;
+        if let Some(endpoint) = &programs.endpoint {
+            return external::attach(endpoint, layout, network).await;
+        }
         layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
-        layout.write("network.template", &files::network(layout, mtu, has_ipv6))?;
-        files::refresh_network(layout, None, None)?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

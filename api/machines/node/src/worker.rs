@@ -37,6 +37,15 @@ impl Worker {
         ensure!(!settings.volume_dir.as_ref().is_some_and(is_inside), "--volume-dir must be outside of the data dir");
         crate::leave::check_unused(&layout)?;
         let mut findings = checks::basics(&programs, &layout.folder);
+        if let Some(endpoint) = &programs.endpoint {
+            ensure!(images.is_empty(), "--image cannot import into {endpoint}: use `docker load` or `podman load`");
+            let field = "containerRuntimeEndpoint";
+            ensure!(!settings.kubelet.contains_key(field), "remove {field} from --kubelet-config");
+        }
+        // A node that has run waits for its runtime.
+        if !layout.has_node() {
+            findings.extend(checks::of_runtime(&programs, &layout.folder));
+        }
         findings.push(checks::address(machine.address));
         checks::require(findings)?;
         for archive in &images {
@@ -100,7 +109,13 @@ mod tests {
     async fn the_token_of_servers_is_refused_before_any_call() {
         let folder = tempfile::tempdir().unwrap();
         let address = "192.0.2.1".parse().unwrap();
-        let machine = NodeMachine { name: "a".into(), address, has_systemd: false, can_lower_oom_score: false };
+        let machine = NodeMachine {
+            name: "a".into(),
+            address,
+            further: Default::default(),
+            has_systemd: false,
+            can_lower_oom_score: false,
+        };
         let layout = NodeLayout { folder: folder.path().join("node") };
         let settings = NodeSettings::new(crate::dns::DEFAULT_ADDRESS);
         let worker = Worker(RealNode::new(NodePrograms::none(), machine, layout, settings, Kubeconfig::default()));

@@ -277,9 +277,20 @@ ingress csi runtimes: build peers
 	@tests/suites/$@.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/$@" --kubectl "$(KUBECTL)" $(ARGS)
 
 .PHONY: high-availability
-high-availability: build peers ## three servers and two workers with real containers, through failures and rotations, as root
+high-availability: build peers debian-ssh ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
-	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" $(ARGS)
+	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" \
+		--debian "$(CACHE)/debian-ssh" $(ARGS)
+
+.PHONY: debian-ssh deployment-test
+debian-ssh:
+	@{ command -v mmdebstrap && command -v ssh; } >/dev/null || bash .ci/packages mmdebstrap openssh-client
+	@tests/suites/ssh_machines.py "$(CACHE)/debian-ssh"
+
+deployment-test: build peers debian-ssh ## deploys and upgrades over SSH, with the files of `make package package-node`, as root
+	@tests/suites/deployment.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/deployment" \
+		$$(find "$(CARGO_TARGET_DIR)/package" -name 'kelson*.deb' -o -name 'kelson*.tar.gz') \
+		--kubectl "$(KUBECTL)" --debian "$(CACHE)/debian-ssh" $(ARGS)
 
 .PHONY: soak
 soak: compile peers ## that cluster for an hour under pod churn and random faults, as root: make soak ARGS="--seed 1"

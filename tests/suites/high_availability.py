@@ -26,6 +26,7 @@ from pathlib import Path
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from ha_upgrade import ClusterUpgrade
 from machines import NETWORKS, Machine
 from web_application import SETTLE_SECONDS
 
@@ -33,7 +34,9 @@ MAX_OUTAGE_SECONDS = 5
 # Acknowledged writes for which a fault lasts.
 WRITES_DURING_FAULT = 20
 # By their names for `--without`.
-FEATURES: dict[str, Feature] = {}
+FEATURES: dict[str, Feature] = {
+    "upgrade": ClusterUpgrade(),
+}
 
 
 def joins_with_a_full_disk_and_a_skewed_clock(cluster: Cluster, _: Writer) -> None:

@@ -108,6 +108,9 @@ class Feature:
     def add_arguments(self, parser: argparse.ArgumentParser) -> None:
         """Adds its options to those of the suite."""
 
+    def download(self, options: argparse.Namespace) -> None:
+        """Installs its programs, before the suite loses the network."""
+
     def prepare(self, cluster: "Cluster") -> None:
         """Changes the machines before anything runs on them."""
 

@@ -1,14 +1,18 @@
 """Adds a client to the high-availability test that writes to the web application through the ingress, with TLS."""
 
+import argparse
 import functools
 
 import web_application
 from ha_cluster import Cluster, Feature, Writer
-from ingress_routes import HOSTS, Routes, pack_image
+from ingress_routes import HOSTS, Routes, install_traefik, pack_image
 from machines import Machine
 
 
 class Ingress(Feature):
+    def download(self, options: argparse.Namespace) -> None:
+        install_traefik(options.results)
+
     def prepare(self, cluster: Cluster) -> None:
         self.image = pack_image(cluster.kelson, cluster.options.results, cluster.scratch)
 

@@ -223,6 +223,8 @@ def main() -> None:
     if os.geteuid() != 0:
         sys.exit("only root can run real nodes")
     if not is_isolated():
+        for name in FEATURES.keys() - options.without:
+            FEATURES[name].download(options)
         restart_isolated()
     for log in options.results.rglob("*.log"):
         log.unlink()

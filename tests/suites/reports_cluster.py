@@ -4,7 +4,6 @@ import argparse
 import contextlib
 import json
 import shutil
-import signal
 import subprocess
 import tempfile
 import time
@@ -22,12 +21,12 @@ IMAGE = "kelson.test/busybox:1"
 ROUTER = f"{NETWORKS['east']}.1"
 PORT = 8080
 HOST_PORT = 8081
-# Ends all that a boot ends. The oldest `sleep` keeps the machine.
+# The oldest `sleep` keeps the machine. The second round gets what has started during the first.
 POWER_CUT = r"""
 keeper=$(pgrep --oldest --exact sleep)
-for signal in STOP KILL; do
+for _ in 1 2; do
   for process in $(ps -eo pid=); do
-    case $process in 1 | $keeper | $$) ;; *) kill -$signal $process || true ;; esac
+    case $process in 1 | $keeper | $$) ;; *) kill -KILL $process || true ;; esac
   done
 done
 findmnt -rno TARGET | grep -E '^/(run|var/lib)/(.*/)?(pods|containerd)/' | sort -r | xargs -r umount --lazy
@@ -110,8 +109,6 @@ class Cluster:
 
     def cut_power(self, machine: Machine) -> None:
         machine.run("sh", "-ec", POWER_CUT)
-        # nsenter has stopped with its child.
-        self.services[machine].process.send_signal(signal.SIGCONT)
         self.services[machine].process.wait(SETTLE_SECONDS)
 
     def in_pod(self, machine: Machine, script: str) -> str:

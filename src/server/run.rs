@@ -12,7 +12,7 @@ use kelson_common::cidr::{self, IpNet};
 use kelson_common::umask;
 use kelson_kube::KubernetesVersion;
 use kelson_node::addresses::{IpFamily, check_node_addresses};
-use kelson_node::discovery::PARTS;
+use kelson_node::discovery::ALL_PARTS;
 use kelson_server::{
     ComponentFeatures, DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, VersionOptions,
     wait_for_address,
@@ -64,7 +64,7 @@ pub struct ServerFlags {
     service_cidr: Vec<IpNet>,
     /// Part to switch off in the whole cluster, in favour of your own.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
-    #[arg(value_parser = PossibleValuesParser::new(PARTS.into_iter().chain(["ipv6-masquerade"])))]
+    #[arg(value_parser = PossibleValuesParser::new(ALL_PARTS))]
     disable: Vec<String>,
     /// Life of the certificates of servers, kubelets and the administrator; at least 2m. All are renewed while running.
     #[arg(long, default_value = "8760h", value_name = "DURATION", value_parser = interval::parse)]

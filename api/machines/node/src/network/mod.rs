@@ -19,6 +19,7 @@ use crate::changes::Changes;
 use crate::files::{self, BRIDGE, NodeLayout};
 use crate::objects::NodeView;
 use crate::programs::NodePrograms;
+use crate::runtime::external;
 use addresses::IpFamily;
 pub use links::{pod_mtu, remove_vxlan};
 use nat::Exemption;
@@ -89,6 +90,7 @@ pub async fn keep(
             let translated = write_nat(&programs, plan, masquerades_ipv6).await;
             let result = translated.and(links::apply(&programs, plan).await);
             let result = result.and(files::refresh_network(&layout, &plan.ranges));
+            let result = result.and(external::publish_network(&layout, &plan.ranges));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.
             failures = if result.is_ok() { 0 } else { failures + u64::from(applied.as_ref() == Some(plan)) };

@@ -191,9 +191,6 @@ pub fn kubelet(layout: &NodeLayout, machine: &NodeMachine, settings: &NodeSettin
     let taints = settings.taints.iter();
     let taints: Vec<Value> =
         taints.map(|taint| json!({"key": taint.key, "value": taint.value, "effect": taint.effect})).collect();
-    // systemd-resolved lists its stub in /etc/resolv.conf, which pods cannot reach.
-    let resolved = "/run/systemd/resolve/resolv.conf";
-    let resolver = if Path::new(resolved).exists() { resolved } else { "/etc/resolv.conf" };
     let mut config = json!({
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
@@ -213,7 +210,6 @@ pub fn kubelet(layout: &NodeLayout, machine: &NodeMachine, settings: &NodeSettin
         "failSwapOn": false,
         "podLogsDir": layout.text("log/pods"),
         "registerWithTaints": taints,
-        "resolvConf": resolver,
         "rotateCertificates": true,
         "serverTLSBootstrap": true,
     });

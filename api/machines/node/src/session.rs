@@ -114,7 +114,11 @@ impl Session<'_> {
         self.write_kubeconfig("bootstrap", &first_user)?;
         self.write_kubeconfig("kube-proxy", &json!({"tokenFile": layout.proxy_token()}))?;
         layout.write("ca.crt", &String::from_utf8_lossy(&self.bootstrap.certificate_authority))?;
-        layout.write("kubelet.json", &files::kubelet(layout, self.machine, &self.settings).to_string())?;
+        let mut kubelet = files::kubelet(layout, self.machine, &self.settings);
+        if let unset @ Value::Null = &mut kubelet["resolvConf"] {
+            *unset = network::resolver::resolver_file(layout, self.machine.address)?.to_string_lossy().into();
+        }
+        layout.write("kubelet.json", &kubelet.to_string())?;
         let mut proxy = files::kube_proxy(layout, self.machine, self.settings.features.network);
         for (field, value) in &self.overrides.kube_proxy {
             // A user's field of `conntrack` must leave the others, whose defaults change the machine's kernel.

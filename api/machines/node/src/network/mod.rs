@@ -6,6 +6,7 @@ mod forwarding;
 mod links;
 mod nat;
 mod plan;
+pub mod resolver;
 
 use std::sync::Arc;
 use std::time::Duration;

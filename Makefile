@@ -276,6 +276,25 @@ ingress csi runtimes: build peers
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
 	@tests/suites/$@.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/$@" --kubectl "$(KUBECTL)" $(ARGS)
 
+.PHONY: guest-test reports
+# NEW and OLD name folders that have both packages of this tree and of the last release.
+guest-test: $(if $(wildcard $(KUBECTL)),,peers) $(if $(NEW),,package package-node) $(if $(OLD),,$(RELEASED)/packages) ## the packages in a Debian guest with systemd, as root
+	@for program in qemu-system-x86_64 qemu-img mmdebstrap mke2fs busybox; do \
+		command -v $$program >/dev/null || bash .ci/packages qemu-system-x86 qemu-utils mmdebstrap e2fsprogs busybox-static; done
+	@bash .ci/kubernetes "$(PEERS)" coredns
+	@tests/suites/guest.py "$(or $(NEW),$(CARGO_TARGET_DIR)/package)" "$(or $(OLD),$(RELEASED)/packages)" "$(or $(DIR),$(CACHE)/guest)" \
+		--coredns "$(PEERS)/coredns" --kubectl "$(KUBECTL)" $(ARGS)
+
+$(RELEASED)/packages: | $(RELEASED)/source
+	@$(MAKE) --no-print-directory released PROFILE=release
+	@bash "$(RELEASED)/source/.ci/package" "$(RELEASED)/release/bin/kelson" "$@.part"
+	@bash "$(RELEASED)/source/.ci/package-node" "$$("$(RELEASED)/release/bin/kelson" --version | cut -d' ' -f2)" "$(RELEASED)/peers" "$@.part"
+	@mv "$@.part" "$@"
+
+reports: build peers ## accidents that administrators of k3s, k0s and RKE2 have reported, as root
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
+	@tests/suites/reports.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/reports" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: high-availability
 high-availability: build peers debian-ssh ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from control_plane import REPOSITORY, is_isolated, restart_isolated
 from guest_machine import API_PORTS, NETWORK_FILE, WAIT_SECONDS, Guest, install_debian, write_file_system
+from two_nodes import path
 from web_application import Kubectl
 
 # Each attempt takes CPU time from the guest.
@@ -229,7 +230,7 @@ def write_media(options: argparse.Namespace) -> None:
         media = Path(scratch, "media")
         for name, folder in (("current", options.current), ("released", options.released)):
             (media / name).mkdir(parents=True)
-            for pattern in ("kelson_*.deb", "kelson-node_*.deb"):
+            for pattern in ("kelson_*_amd64.deb", "kelson-node_*_amd64.deb"):
                 found = list(folder.rglob(pattern))
                 assert len(found) == 1, f"{folder} must have one {pattern}, and has {len(found)}"
                 shutil.copy(found[0], media / name)
@@ -267,9 +268,6 @@ def run(server: Server, steps: list[Step], options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    def path(text: str) -> Path:
-        return Path(text).absolute()
-
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("current", type=path, help="a folder with the packages kelson and kelson-node")
     parser.add_argument("released", type=path, help="the same of the last release")
@@ -278,7 +276,9 @@ def main() -> None:
     parser.add_argument("--kubectl", type=path, default=shutil.which("kubectl"))
     parser.add_argument("--save", default="^$", metavar="PATTERN", help="steps that end with a snapshot, of about 2 GB")
     parser.add_argument("--only", default="", metavar="PATTERN", help="steps to run, from snapshots of an earlier run")
-    parser.add_argument("--load", metavar="SNAPSHOT", help="another one for the first step: a step's name, or `failure`")
+    parser.add_argument(
+        "--load", metavar="SNAPSHOT", help="another one for the first step: a step's name, or `failure`"
+    )
     options = parser.parse_args()
     if not is_isolated():
         options.results.mkdir(parents=True, exist_ok=True)

@@ -13,12 +13,12 @@ import socket
 import sys
 import time
 import traceback
-from pathlib import Path
 
 from conformance_clusters import ip
 from control_plane import is_isolated, poll, restart_isolated, running
 from machines import NETWORKS, Lab, Machine
 from reports_cluster import HOST_PORT, NODE, PORT, ROUTER, SERVER, Cluster
+from two_nodes import parser_of
 from web_application import SETTLE_SECONDS
 
 
@@ -213,14 +213,7 @@ def run(options: argparse.Namespace, stack: contextlib.ExitStack) -> bool:
 
 
 def main() -> None:
-    def path(text: str) -> Path:
-        return Path(text).absolute()
-
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("kelson", type=path)
-    parser.add_argument("programs", type=path, help="the folder with kubelet, kube-proxy, containerd and coredns")
-    parser.add_argument("results", type=path, help="the folder for logs")
-    parser.add_argument("--kubectl", type=path, default=shutil.which("kubectl"))
+    parser = parser_of(__doc__)
     parser.add_argument("--only", default="", metavar="PATTERN", help="the steps to run")
     options = parser.parse_args()
     if os.geteuid() != 0:

@@ -9,6 +9,7 @@ import ssl
 import subprocess
 from pathlib import Path
 
+from conformance_images import libraries
 from control_plane import REPOSITORY, install_from_conda, poll
 from web_application import SETTLE_SECONDS, Kubectl
 
@@ -28,7 +29,9 @@ def install_traefik(cache: Path) -> Path:
 
 def pack_image(kelson: Path, cache: Path, folder: Path) -> Path:
     archive = folder / "traefik.tar"
-    subprocess.run([kelson, "node", "image", IMAGE, install_traefik(cache), "-o", archive], check=True)
+    # This build needs no library, but the dynamic loader.
+    loader = [f"{file}={file}" for file in libraries("/bin/sh") if "/ld-" in file]
+    subprocess.run([kelson, "node", "image", IMAGE, install_traefik(cache), *loader, "-o", archive], check=True)
     return archive
 
 

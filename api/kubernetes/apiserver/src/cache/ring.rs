@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -16,6 +16,10 @@ use super::turns::Turns;
 pub const MAX_EVENTS: usize = 16_384;
 /// Bytes of encoded events kept in a ring or an inbox, whatever their number. Compression does not count.
 pub const MAX_BYTES: usize = 32 << 20;
+/// Age at which an event is dropped, so that a steady load has a steady history. kube-apiserver keeps at least 75 s.
+const MAX_AGE: Duration = Duration::from_secs(300);
+/// Events kept whatever their age, as in kube-apiserver.
+const MIN_EVENTS: usize = 100;
 
 /// One change.
 #[derive(Clone, Debug)]
@@ -58,13 +62,21 @@ impl Ring {
             self.turnover.send_replace(());
             self.turns.hurry();
         }
+        let now = event.arrived;
         self.events.push_back(event);
-        while self.events.len() > MAX_EVENTS || (self.bytes > MAX_BYTES && self.events.len() > 1) {
+        while self.must_drop_oldest(now) {
             let Some(event) = self.events.pop_front() else { break };
             self.bytes -= event.entry.size();
             self.first += 1;
             dropped.push(event);
         }
+    }
+
+    fn must_drop_oldest(&self, now: Instant) -> bool {
+        let count = self.events.len();
+        count > MAX_EVENTS
+            || (count > 1 && self.bytes > MAX_BYTES)
+            || (count > MIN_EVENTS && now.saturating_duration_since(self.events[0].arrived) > MAX_AGE)
     }
 
     /// Forgets all events; every cursor before this moment is lost.

@@ -115,6 +115,10 @@ def a_node_remembers_its_runtime_and_waits_for_it(cluster: TwoNodes) -> None:
     cluster.stop(worker)
     assert "kelson node leave" in refusal(worker, *command, "--container-runtime-endpoint=/run/other.sock")
     assert "a new kubelet would delete" in refusal(worker, *command, ENDPOINT, "--data-dir=/var/lib/second")
+    other = worker.start("busybox", "httpd", "-f", "-p", "10250")
+    poll(lambda: ":10250" in worker.run("ss", "-ltn"), "a program on the kubelet's port")
+    assert "another kubelet" in refusal(worker, cluster.kelson, "node", "leave", cluster.programs)
+    other.stop()
     cluster.services["worker-cri-dockerd"].stop()
     assert "start the runtime" in refusal(worker, cluster.kelson, "node", "leave", cluster.programs)
 
@@ -137,12 +141,26 @@ def the_removal_leaves_docker_and_its_own_container(cluster: TwoNodes) -> None:
         assert "DOCKER" in rules and not [word for word in ("kelson", "KUBE", "CNI") if word in rules], rules
 
 
+def a_node_without_its_runtime_changes_to_containerd(cluster: TwoNodes) -> None:
+    server = cluster.server
+    cluster.start(server, ENDPOINT)
+    cluster.kubectl.until("docker://", "get", "node/server", "--output=wide")
+    cluster.stop(server)
+    cluster.services["server-cri-dockerd"].stop()
+    server.run(cluster.kelson, "node", "leave", "--data-dir=/var/lib/kelson/server/node", cluster.programs)
+    cluster.start(server, f"--image={cluster.shell}")
+    cluster.add_pod("moved", server)
+    cluster.wait_for_pods()
+    cluster.kubectl.until("containerd://", "get", "node/server", "--output=wide")
+
+
 STEPS = [
     docker_runs_a_container_of_its_own,
     what_cannot_work_is_refused,
     pods_have_the_network_logs_limits_and_volumes,
     a_node_remembers_its_runtime_and_waits_for_it,
     the_removal_leaves_docker_and_its_own_container,
+    a_node_without_its_runtime_changes_to_containerd,
 ]
 
 

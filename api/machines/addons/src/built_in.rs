@@ -16,6 +16,7 @@ use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde_json::{Value, json};
 
 use crate::inventory::hash;
+use crate::owners;
 
 const RETRY: Duration = Duration::from_secs(10);
 
@@ -74,10 +75,11 @@ pub fn has_two_usable(nodes: &Informer<NodeView>) -> bool {
     nodes.all().iter().filter(|node| node.is_real() && node.not_ready().is_none() && node.is_untainted()).count() > 1
 }
 
-/// Scales a Deployment in `kube-system` from one replica to two.
+/// Scales a Deployment in `kube-system` from one replica to two, unless an administrator has chosen one.
 pub async fn add_replica(client: &Client, name: &str) -> Result<()> {
-    let deployment: Deployment = client.get(&Gvr::DEPLOYMENTS, "kube-system", name).await?;
-    if deployment.spec().replicas() == Some(1) {
+    let deployment: Value = client.get(&Gvr::DEPLOYMENTS, "kube-system", name).await?;
+    if Deployment::of(&deployment).spec().replicas() == Some(1) && !owners::is_edited(&deployment, "/f:spec/f:replicas")
+    {
         let patch = json!({"spec": {"replicas": 2}});
         client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", name, "scale", PatchKind::Merge, &patch).await?;
     }

@@ -10,6 +10,7 @@ mod inventory;
 mod load_balancer;
 mod local_volumes;
 pub mod manifests;
+mod owners;
 mod warnings;
 
 use std::pin::Pin;

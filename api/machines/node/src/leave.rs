@@ -88,6 +88,7 @@ fn open(layout: &NodeLayout) -> Result<std::fs::File> {
 async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
     let places = Places::of(&layout.folder);
     if let Some(endpoint) = external::choose(layout, None)? {
+        external::ensure_no_kubelet(&endpoint)?;
         if is_graceful { shutdown::stop_pods(layout, &[]).await? } else { external::detach(&endpoint).await? }
     } else if places.has_containers()? {
         let mut tasks = Tasks::default();

@@ -37,10 +37,12 @@ impl Worker {
         ensure!(!settings.volume_dir.as_ref().is_some_and(is_inside), "--volume-dir must be outside of the data dir");
         crate::leave::check_unused(&layout)?;
         let mut findings = checks::basics(&programs, &layout.folder);
+        let field = "containerRuntimeEndpoint";
         if let Some(endpoint) = &programs.endpoint {
             ensure!(images.is_empty(), "--image cannot import into {endpoint}: use `docker load` or `podman load`");
-            let field = "containerRuntimeEndpoint";
             ensure!(!settings.kubelet.contains_key(field), "remove {field} from --kubelet-config");
+        } else if settings.kubelet.contains_key(field) {
+            tracing::warn!("the node cannot stop or remove the pods of {field}: use --container-runtime-endpoint");
         }
         // A node that has run waits for its runtime.
         if !layout.has_node() {

@@ -7,6 +7,8 @@ use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use crate::owners;
+
 pub const DEFINITIONS: Gvr = Gvr {
     group: "apiextensions.k8s.io",
     resource: "customresourcedefinitions",
@@ -45,17 +47,12 @@ struct DefinitionVersion {
     served: bool,
 }
 
-#[json_object]
-struct FieldOwner {
-    manager: String,
-    subresource: String,
-}
-
-/// Whether no other client has written the definition.
+/// Whether no other client has installed the definition. One that applies an equal spec owns only annotations.
 fn is_own(definition: &Value) -> bool {
-    let owners = definition.pointer("/metadata/managedFields").and_then(Value::as_array).into_iter().flatten();
-    let mut owners = owners.map(FieldOwner::of).filter(|owner| owner.subresource().is_empty()).peekable();
-    owners.peek().is_some() && owners.all(|owner| owner.manager() == MANAGER)
+    ["/f:spec", "/f:metadata/f:annotations"].into_iter().all(|field| {
+        let mut managers = owners::managers(definition, field).peekable();
+        managers.peek().is_some() && managers.all(|manager| manager == MANAGER)
+    })
 }
 
 /// The numbers of a version such as `v1.5.1`.

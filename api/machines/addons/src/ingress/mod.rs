@@ -21,14 +21,14 @@ use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Client, Gvr, ObjectMeta, PatchKind, Transport};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::built_in;
 use crate::inventory::{Failures, Inventory};
+use crate::{built_in, owners};
 
-/// Of the IngressClass and the GatewayClass. A Traefik of the user's own has the name `traefik`.
+/// Of the IngressClass and the GatewayClass. The name `traefik` may be in use.
 const CLASS: &str = "kelson";
 /// Of the Deployment, the Service and the inventory.
 const NAME: &str = "kelson-ingress";
@@ -41,6 +41,9 @@ const CLASSES: Gvr = Gvr { resource: "ingressclasses", kind: "IngressClass", nam
 const GATEWAYS: Gvr = Gvr { group: "gateway.networking.k8s.io", resource: "gateways", kind: "Gateway", ..Gvr::PODS };
 
 const TRAEFIK: &str = include_str!("traefik.yaml");
+/// Where the image is in the manifest, and in `managedFields`.
+const IMAGE_PATH: &str = "/spec/template/spec/containers/0/image";
+const IMAGE_FIELD: &str = r#"/f:spec/f:template/f:spec/f:containers/k:{"name":"traefik"}/f:image"#;
 const GATEWAY_VARIABLES: &str = "
         - {name: TRAEFIK_PROVIDERS_KUBERNETESGATEWAY_LABELSELECTOR, value: k8s-app=kelson-ingress}
         - {name: TRAEFIK_PROVIDERS_KUBERNETESGATEWAY_STATUSADDRESS_SERVICE_NAME, value: kelson-ingress}
@@ -167,11 +170,11 @@ impl IngressAddon<'_> {
         };
 
         // The controller outlives the last route, so it keeps its ports and an administrator's settings.
-        let exists = match client.get::<IgnoredAny>(&Gvr::DEPLOYMENTS, "kube-system", NAME).await {
-            Err(error) if error.is_not_found() => false,
-            found => found.map(|_| true)?,
+        let deployment = match client.get::<Value>(&Gvr::DEPLOYMENTS, "kube-system", NAME).await {
+            Err(error) if error.is_not_found() => None,
+            found => Some(found?),
         };
-        let runs = exists || state.has_ingress || state.has_gateway;
+        let runs = deployment.is_some() || state.has_ingress || state.has_gateway;
 
         let mut documents = vec![ingress_class(json!({"name": CLASS})).to_string()];
         if has_gateway_api {
@@ -180,7 +183,15 @@ impl IngressAddon<'_> {
         if runs {
             documents.push([TRAEFIK, if has_gateway_api { GATEWAY_VARIABLES } else { "" }].concat());
         }
-        self.inventory.sync(&built_in::parse("ingress", &documents.join("\n---\n"), self.info)?).await?;
+        let mut manifests = built_in::parse("ingress", &documents.join("\n---\n"), self.info)?;
+        // An administrator's image may be a security update, or the only one that the nodes can pull.
+        let edited = deployment.filter(|deployment| owners::is_edited(deployment, IMAGE_FIELD));
+        if let Some(chosen) = edited.as_ref().and_then(traefik_image)
+            && let Some(image) = manifests.iter_mut().find_map(|manifest| manifest.object.pointer_mut(IMAGE_PATH))
+        {
+            *image = chosen.clone();
+        }
+        self.inventory.sync(&manifests).await?;
 
         if has_gateway_api {
             self.gateways_served.notify_one();
@@ -210,7 +221,12 @@ impl IngressAddon<'_> {
     }
 }
 
-fn ingress_class(metadata: serde_json::Value) -> serde_json::Value {
+fn traefik_image(deployment: &Value) -> Option<&Value> {
+    let containers = deployment.pointer("/spec/template/spec/containers")?.as_array()?;
+    containers.iter().find(|container| container.get("name").is_some_and(|name| name == "traefik"))?.get("image")
+}
+
+fn ingress_class(metadata: Value) -> Value {
     let spec = json!({"controller": "traefik.io/ingress-controller"});
     json!({"apiVersion": CLASSES.api_version(), "kind": CLASSES.kind, "metadata": metadata, "spec": spec})
 }

@@ -1,6 +1,5 @@
 //! The invariants of the ingress, against an API server in this process.
 
-use serde_json::Value;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::definitions::{BUNDLE_VERSION, DEFINITIONS, MANAGER};
@@ -63,6 +62,37 @@ async fn an_existing_cluster_keeps_its_ports_until_an_ingress_names_the_class() 
     cluster.client.delete(&INGRESSES, "default", "new", &json!({})).await.unwrap();
     cluster.add_node("b", "192.0.2.2").await;
     cluster.until(&Gvr::DEPLOYMENTS, CONTROLLER, |one| one["spec"]["replicas"] == 2).await;
+}
+
+#[tokio::test]
+async fn the_image_and_the_replicas_of_an_administrator_outlive_a_new_ca() {
+    let cluster = Cluster::start().await;
+    let state = ClusterState { has_node: true, has_two_nodes: true, has_ingress: true, ..ClusterState::default() };
+    let spec_with = async |ca: &str| {
+        let info = ClusterInfo { ca_bundle: ca.into(), disabled: vec!["gateway-api".into()], ..ClusterInfo::default() };
+        let client = Client::new(cluster.admin.clone(), "kelson-addons");
+        let inventory = Inventory::new(cluster.admin.clone(), NAME);
+        let addon = IngressAddon { client: &client, info: &info, inventory, gateways_served: Notify::new() };
+        addon.sync(state).await.unwrap();
+        cluster.get(&Gvr::DEPLOYMENTS, CONTROLLER).await["spec"].take()
+    };
+    let mut edited = spec_with("first").await;
+    edited["template"]["spec"]["containers"][0]["image"] = json!("mirror.test/traefik");
+    for (part, spec) in [("", edited.clone()), ("scale", json!({"replicas": 1}))] {
+        let patch = json!({"spec": spec});
+        cluster
+            .client
+            .patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", NAME, part, PatchKind::Merge, &patch)
+            .await
+            .unwrap();
+    }
+
+    for ca in ["second", "third"] {
+        let spec = spec_with(ca).await;
+        assert_ne!(spec["template"]["metadata"], edited["template"]["metadata"]);
+        assert_eq!(spec["template"]["spec"], edited["template"]["spec"]);
+        assert_eq!(spec["replicas"], 1);
+    }
 }
 
 #[tokio::test]

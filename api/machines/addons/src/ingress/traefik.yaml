@@ -45,6 +45,14 @@ spec:
   - {name: web, port: 80, targetPort: web, protocol: TCP}
   - {name: websecure, port: 443, targetPort: websecure, protocol: TCP}
 ---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: kelson-ingress, namespace: kube-system}
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector: {matchLabels: {k8s-app: kelson-ingress}}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -3,6 +3,7 @@
 //! The node never starts, stops or configures it. It only adds one file to the standard folder of network plugins.
 
 use std::io::ErrorKind;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ use crate::files::{self, NodeLayout};
 /// Runtimes use the first file in this folder.
 pub const NETWORK_FOLDER: &str = "/etc/cni/net.d";
 pub const NETWORK_NAME: &str = "10-kelson.conflist";
+const KUBELET_PORT: u16 = 10_250;
 /// Pause between two calls to a runtime that has not started, and the number of calls between two warnings.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CALLS_PER_WARNING: u64 = 30;
@@ -31,12 +33,17 @@ pub fn choose(layout: &NodeLayout, given: Option<RuntimeEndpoint>) -> Result<Opt
     let recorded: Option<RuntimeEndpoint> = recorded.transpose().with_context(|| file.display().to_string())?;
     let Some(given) = given else { return Ok(recorded) };
     ensure!(
-        !layout.has_node() || recorded.as_ref() == Some(&given),
+        !layout.has_node() || recorded.as_ref().is_some_and(|recorded| is_same(recorded, &given)),
         "this node's runtime is {}; to change it, drain the node and run `kelson node leave --data-dir {}`",
         recorded.map_or("its own containerd".into(), |endpoint| endpoint.to_string()),
         layout.folder.display()
     );
     Ok(Some(given))
+}
+
+/// `/var/run` is a link to `/run`. The socket may not exist yet.
+fn is_same(one: &RuntimeEndpoint, other: &RuntimeEndpoint) -> bool {
+    one.socket.replacen("/var/run/", "/run/", 1) == other.socket.replacen("/var/run/", "/run/", 1)
 }
 
 /// Records the endpoint, and waits for the runtime, which may start after the node at a boot.
@@ -74,10 +81,32 @@ pub fn publish_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<()> {
 /// Removes the pods, and then the configuration of their network, which the runtime needs for that.
 ///
 /// # Errors
-/// The runtime does not answer, or keeps a pod.
+/// Another kubelet runs, or a pod cannot be ended.
 pub async fn detach(endpoint: &RuntimeEndpoint) -> Result<()> {
-    endpoint.remove_pods().await?;
+    ensure_no_kubelet(endpoint)?;
+    match endpoint.ping().await {
+        // It may be broken or uninstalled.
+        Err(error) if !has_pod_processes()? => tracing::warn!("stopped pods may remain in the runtime: {error}"),
+        _ => endpoint.remove_pods().await?,
+    }
     remove_network()
+}
+
+/// For a node that is stopped.
+///
+/// # Errors
+/// A kubelet runs, so the runtime's pods may be those of another node.
+pub fn ensure_no_kubelet(endpoint: &RuntimeEndpoint) -> Result<()> {
+    let bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, KUBELET_PORT));
+    let is_taken = bound.is_err_and(|error| error.kind() == ErrorKind::AddrInUse);
+    ensure!(!is_taken, "another kubelet has port {KUBELET_PORT}; stop it if all pods in {endpoint} may end");
+    Ok(())
+}
+
+fn has_pod_processes() -> Result<bool> {
+    let processes = std::fs::read_dir("/proc")?.flatten();
+    let mut groups = processes.filter_map(|process| std::fs::read_to_string(process.path().join("cgroup")).ok());
+    Ok(groups.any(|group| group.contains(":/kubepods")))
 }
 
 fn remove_network() -> Result<()> {

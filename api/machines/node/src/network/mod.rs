@@ -1,6 +1,7 @@
 //! The pod network of a machine: settings of the kernel, and the ways to the pods of other nodes.
 
 pub mod addresses;
+mod docker;
 pub mod families;
 mod forwarding;
 mod links;
@@ -61,7 +62,8 @@ pub fn prepare(families: &[IpFamily]) -> Result<()> {
 /// Removes the rules of Services and pods, the routes and the links. Their addresses may mean another machine later.
 pub async fn remove(programs: &NodePrograms) {
     let cleaned = programs.run("kube-proxy", &["--cleanup"], "").await.map(drop);
-    for result in [cleaned, nat::remove(programs).await, links::remove(programs).await] {
+    let closed = docker::accept_pods(programs, false).await;
+    for result in [cleaned, closed, nat::remove(programs).await, links::remove(programs).await] {
         if let Err(error) = result {
             tracing::warn!("a part of the pod network remains: {error:#}");
         }
@@ -91,6 +93,7 @@ pub async fn keep(
             let translated = write_nat(&programs, plan, masquerades_ipv6).await;
             let result = translated.and(links::apply(&programs, plan).await);
             let result = result.and(files::refresh_network(&layout, &plan.ranges));
+            let result = result.and(docker::accept_pods(&programs, true).await);
             let result = result.and(external::publish_network(&layout, &plan.ranges));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.

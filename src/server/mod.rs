@@ -2,18 +2,15 @@
 
 mod backup;
 pub mod config_file;
+mod keys;
 mod run;
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use anyhow::{Context, Result};
-use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use kelson_common::umask;
-use kelson_server::{AdminClient, ClusterStatus, DataDir, RotationKind, RotationStatus};
+use kelson_server::{AdminClient, ClusterStatus, DataDir};
 
-use crate::interval;
 use crate::output::{self, OutputFormat};
 
 #[derive(Args)]
@@ -46,14 +43,17 @@ enum ServerCommand {
         #[arg(value_name = "NAME")]
         server: String,
     },
-    /// Replace the CAs, the key that encrypts Secrets, or the token of servers, while the cluster runs.
-    Rotate {
-        #[arg(value_name = "WHAT", value_parser = rotation_kinds())]
-        kind: RotationKind,
-        /// How long to wait for the end. The servers continue after that.
-        #[arg(long, default_value = "30m", value_name = "DURATION", value_parser = interval::parse)]
-        timeout: Duration,
+    /// Show the CA and the keys of service accounts, and who still needs an earlier key.
+    Keys {
+        #[arg(long, short = 'o', value_enum, default_value_t)]
+        output: OutputFormat,
     },
+    /// Replace the CAs, the key of Secrets or of service accounts, or the token of servers, while the cluster runs.
+    Rotate(keys::RotateFlags),
+    /// Refuse the tokens of earlier service account keys, once nothing is known to need them.
+    RetireKeys(keys::RetireFlags),
+    /// Give a new cluster your own CA, before the first start of its first server.
+    ImportCa(keys::CaFiles),
     /// Make a backup now, and print its name.
     Backup,
     /// List the backups at a location.
@@ -68,11 +68,7 @@ enum ServerCommand {
     /// Make this stopped server the only one of its cluster, after most servers are lost for good.
     Reset,
     /// Repair the certificates and the kubeconfig of this stopped server: expired, not yet valid, missing or damaged.
-    RepairCertificates,
-}
-
-fn rotation_kinds() -> impl TypedValueParser<Value = RotationKind> {
-    PossibleValuesParser::new(["ca", "encryption-key", "token"]).try_map(|name| RotationKind::parse(&name).ok_or(name))
+    RepairCertificates(keys::CaFiles),
 }
 
 /// `kelson server`.
@@ -88,10 +84,10 @@ pub async fn run(server: Server) -> Result<()> {
             admin.remove(&server).await?;
             println!("removed {server}");
         }
-        Some(ServerCommand::Rotate { kind, timeout }) => {
-            admin.rotate(kind, timeout, print_rotation).await?;
-            println!("rotated the {}", kind.name());
-        }
+        Some(ServerCommand::Keys { output }) => keys::list(&admin, output).await?,
+        Some(ServerCommand::Rotate(flags)) => keys::rotate(&admin, flags).await?,
+        Some(ServerCommand::RetireKeys(flags)) => keys::retire(&admin, flags).await?,
+        Some(ServerCommand::ImportCa(files)) => keys::import_ca(&dir, &files)?,
         Some(ServerCommand::Backup) => println!("{}", admin.back_up().await?),
         Some(ServerCommand::Backups { location, output }) => backup::list(&location, &dir, output).await?,
         Some(ServerCommand::Restore(flags)) => backup::restore(flags, &dir).await?,
@@ -99,21 +95,7 @@ pub async fn run(server: Server) -> Result<()> {
             kelson_server::reset(&dir).await?;
             println!("this is the only server now: start it; on the others, delete store/ and member.json, and join");
         }
-        Some(ServerCommand::RepairCertificates) => repair_certificates(&dir).await?,
-    }
-    Ok(())
-}
-
-async fn repair_certificates(dir: &DataDir) -> Result<()> {
-    umask::set_private();
-    let repaired = kelson_server::repair_certificates(dir).await?;
-
-    println!("the certificates and {} are valid: start this server", dir.admin_kubeconfig().display());
-    if repaired.has_renewed_cas {
-        println!(
-            "the CAs have new certificates for the same keys: run this command on the other servers, too; after the \
-             start, copy the kubeconfig again, and let workers that stay NotReady join again with a new token"
-        );
+        Some(ServerCommand::RepairCertificates(files)) => keys::repair_certificates(&dir, &files).await?,
     }
     Ok(())
 }
@@ -125,10 +107,5 @@ fn print_servers(status: ClusterStatus) {
         table.add_row([server.name, server.role, ready, server.url, server.version, server.certificates_expire]);
     }
     println!("{table}");
-    status.rotation.iter().for_each(print_rotation);
-}
-
-fn print_rotation(RotationStatus { kind, step, waits_for }: &RotationStatus) {
-    let waiting = if waits_for.is_empty() { String::new() } else { format!(", waiting for {}", waits_for.join(", ")) };
-    println!("rotation of the {}: step {step} of 3{waiting}", kind.name());
+    status.rotation.iter().for_each(keys::print_rotation);
 }

@@ -8,12 +8,13 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http_body_util::BodyExt;
+use kelson_common::tls::jws::{Base64Rules, CompactToken};
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use serde::{Deserialize, Serialize};
 
 /// The CA bundle in PEM, for anonymous clients.
 pub const CA_PATH: &str = "/kelson/v1/cacerts";
-/// [`ClusterInfo`] in JSON, for authenticated clients.
+/// [`ClusterResponse`] in JSON, for authenticated clients.
 pub const CLUSTER_PATH: &str = "/kelson/v1/cluster";
 /// The tunnel that a node opens to a server.
 pub const TUNNEL_PATH: &str = "/kelson/v1/tunnel";
@@ -21,6 +22,8 @@ pub const TUNNEL_PATH: &str = "/kelson/v1/tunnel";
 pub const TIME_HEADER: &str = "kelson-time";
 /// Annotation of a Node: the [`ClusterInfo::ca_generation`] that it has applied.
 pub const CA_GENERATION: &str = "kelson.dev/ca-generation";
+/// Annotation of a Node: the ID of the key that has signed the tokens of its programs and pods.
+pub const ACCOUNT_KEY: &str = "kelson.dev/service-account-key";
 
 /// The name that the certificate of every server has. Nodes verify it, at whatever address they reach the server.
 pub const SERVER_NAME: &str = "127.0.0.1";
@@ -74,6 +77,33 @@ impl ClusterInfo {
     pub fn has(&self, part: &str) -> bool {
         !self.disabled.iter().any(|disabled| disabled == part)
     }
+}
+
+/// [`ClusterInfo`] with what a node does not record.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterResponse {
+    #[serde(flatten)]
+    pub(crate) info: ClusterInfo,
+    /// `None` from servers of earlier releases.
+    pub(crate) service_account_key: Option<String>,
+}
+
+impl ClusterResponse {
+    /// `key` is the ID of the key with which all servers sign tokens, or empty while they change to another one.
+    pub fn new(info: ClusterInfo, key: String) -> ClusterResponse {
+        ClusterResponse { info, service_account_key: Some(key) }
+    }
+}
+
+/// The ID of the key that a token of a service account names. The signature is not checked.
+pub fn token_key(token: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Header {
+        kid: String,
+    }
+
+    Some(CompactToken::parse(token.trim(), Base64Rules::AllowTrailingBits)?.header::<Header>()?.kid)
 }
 
 /// `K10<SHA-256 of the CA certificate>::<credential>`, the format of k3s.

@@ -1,4 +1,4 @@
-//! Follows the cluster while a node runs: its servers, its CA and its switches.
+//! Follows the cluster while a node runs: its servers, its CA, its service account key and its switches.
 
 use std::time::Duration;
 
@@ -6,12 +6,12 @@ use anyhow::{Result, ensure};
 use kelson_common::tls::Verifier;
 use kelson_wire::kube::{ApiError, Client, Kubeconfig};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::annotations::Annotations;
 use crate::balancer::ServerList;
 use crate::certificates::KubeletCertificates;
-use crate::discovery::{CA_GENERATION, CLUSTER_PATH, ClusterInfo, SERVER_NAME};
+use crate::discovery::{ACCOUNT_KEY, CA_GENERATION, CLUSTER_PATH, ClusterResponse, SERVER_NAME, token_key};
 use crate::files::NodeLayout;
 use crate::membership::Membership;
 use crate::proxy_token;
@@ -19,6 +19,8 @@ use crate::proxy_token;
 /// Time between two looks at the cluster and the certificates, and the longest time of a call.
 const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// Time in which a new kubelet has written the tokens of its pods, and client-go, which takes a minute, has read them.
+const TOKEN_RELOAD: Duration = Duration::from_secs(90);
 
 /// The state of a node of `kelson server` that outlives its programs.
 pub struct Follower {
@@ -65,9 +67,13 @@ impl Follower {
         annotations: &Annotations,
     ) {
         let started = self.membership.info.clone();
+        let started_at = Instant::now();
+        // A kubelet requests all tokens again at its start. Otherwise it keeps them for up to a day.
+        let mut kubelet_key = self.proxy_key();
         let mut reported = String::new();
         loop {
-            let failure = self.refresh(client, bootstrap, certificates).await.err().map(|error| format!("{error:#}"));
+            let refreshed = self.refresh(client, bootstrap, certificates).await;
+            let failure = refreshed.as_ref().err().map(|error| format!("{error:#}"));
             if let Some(failure) = failure.as_ref().filter(|failure| **failure != reported) {
                 tracing::warn!("the node cannot follow its cluster: {failure}");
             }
@@ -85,18 +91,34 @@ impl Follower {
                 annotations.set(CA_GENERATION, Some(info.ca_generation));
                 certificates.prune();
             }
+
+            match refreshed.ok().flatten() {
+                Some(key) if key.is_empty() => kubelet_key = None,
+                Some(key) if kubelet_key.as_ref() != Some(&key) => {
+                    tracing::info!("the programs of the node start again, for tokens of a new service account key");
+                    return;
+                }
+                Some(key) if started_at.elapsed() >= TOKEN_RELOAD => annotations.set(ACCOUNT_KEY, Some(key)),
+                _ => {}
+            }
             sleep(INTERVAL).await;
         }
     }
 
-    async fn refresh(&mut self, client: &Client, bootstrap: &Kubeconfig, own: &KubeletCertificates) -> Result<()> {
-        let info = match timeout(TIMEOUT, client.get_path::<ClusterInfo>(CLUSTER_PATH, &[])).await? {
+    fn proxy_key(&self) -> Option<String> {
+        token_key(&std::fs::read_to_string(self.layout.proxy_token()).ok()?)
+    }
+
+    /// Returns the key of [`ClusterResponse`]. Unless it is empty, kube-proxy's token is then of this key.
+    async fn refresh(&mut self, client: &Client, bootstrap: &Kubeconfig, own: &KubeletCertificates) -> Result<Option<String>> {
+        let response = match timeout(TIMEOUT, client.get_path::<ClusterResponse>(CLUSTER_PATH, &[])).await? {
             // The token has expired or ended, or its account was created anew.
             Err(ApiError::Status { code: 401, .. }) => {
-                return proxy_token::renew(&self.layout, bootstrap, own).await.map(drop);
+                return proxy_token::renew(&self.layout, bootstrap, own).await.map(|_| None);
             }
-            info => info?,
+            response => response?,
         };
+        let ClusterResponse { info, service_account_key: key } = response;
         if info != self.membership.info {
             ensure!(info.cluster_id == self.membership.info.cluster_id, "the server is of another cluster");
             Verifier::new("the cluster's CA", info.ca_bundle.as_bytes())?;
@@ -105,6 +127,11 @@ impl Follower {
             self.membership = next;
             self.publish();
         }
-        Ok(())
+
+        if key.as_ref().is_some_and(|key| !key.is_empty()) && self.proxy_key() != key {
+            proxy_token::renew(&self.layout, bootstrap, own).await?;
+            ensure!(self.proxy_key() == key, "the servers sign tokens with different keys");
+        }
+        Ok(key)
     }
 }

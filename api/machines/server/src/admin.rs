@@ -60,6 +60,10 @@ impl AdminClient {
     /// If it is refused, or has not ended within `timeout`. The servers continue it then.
     pub async fn rotate(&self, kind: RotationKind, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
         self.call::<IgnoredAny>(Method::POST, &format!("{ROTATION_PATH}/{}", kind.name())).await?;
+        self.until_rotated(kind, timeout, report).await
+    }
+
+    pub(crate) async fn until_rotated(&self, kind: RotationKind, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
         let started = Instant::now();
         let mut last = None;
         loop {
@@ -82,11 +86,15 @@ impl AdminClient {
         }
     }
 
-    /// Reads the kubeconfig for each call, because renewals and rotations replace it.
     async fn call<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T> {
+self.call_with(method, path, Bytes::new()).await
+}
+
+    /// Reads the kubeconfig for each call, because renewals and rotations replace it.
+    pub(crate) async fn call_with<T: DeserializeOwned>(&self, method: Method, path: &str, body: Bytes) -> Result<T> {
         let config = Kubeconfig::load(&self.0.admin_kubeconfig()).with_context(|| self.unreadable())?;
         let https = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
-        match protocol::call(&https, Request::builder().method(method).uri(path).body(Bytes::new())?).await {
+        match protocol::call(&https, Request::builder().method(method).uri(path).body(body)?).await {
             Err(error) if !error.is::<Refused>() => Err(error.context(format!(
                 "cannot reach {}; a server answers once it runs and has found most of the others; if a certificate is \
                  refused, check the clock, or stop the server and {REPAIR}",

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::VERSION;
 use crate::context::ServerContext;
 use crate::credentials::Credentials;
+use crate::keys::KEYS_FORMAT;
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, ServerReport};
 
@@ -28,6 +29,7 @@ pub fn config(options: &ServerOptions, credentials: &Credentials) -> Result<Conf
     config.exclusive_nodes = true;
     config.authentication.bootstrap_tokens = true;
     config.authentication.signing_key = Some(keys.service_account_key.clone());
+    config.authentication.service_account_keys = keys.verifying_keys();
     config.authentication.request_header = Some(RequestHeaderConfig::new(&keys.bundle(|set| &set.proxy)));
     if keys.settings.is_enabled("tunnel") {
         ensure!(
@@ -71,6 +73,7 @@ pub async fn follow(context: Arc<ServerContext>, tls: ServerTls) -> Result<()> {
             version: VERSION.into(),
             certificates_expire: timestamp::format(credentials.expires),
             keeps_enrollments: true,
+keys_format: KEYS_FORMAT,
         };
         let reported = async {
             let id = context.node.status().member_id;
@@ -96,5 +99,6 @@ async fn apply(context: &ServerContext, tls: &ServerTls, credentials: &Credentia
     tls.replace_certificates(&credentials.serving, &context.options.api.tls.named)?;
     gateway.replace_kubelet_client(kubelet_client(credentials))?;
     gateway.replace_proxy_client(credentials.proxy_client.clone())?;
+    gateway.replace_service_account_keys(&keys.service_account_key, &keys.verifying_keys())?;
     Ok(gateway.replace_encryption(&keys.encryption_config()).await?)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kelson_kube::{Gateway, User};
 use kelson_node::discovery::ClusterInfo;
 use kelson_raft::{Member, Node};
-use kelson_wire::kube::{Client, Transport};
+use kelson_wire::kube::{Client, Https, Kubeconfig, Transport};
 use tokio::sync::watch;
 
 use crate::VERSION;
@@ -51,6 +51,19 @@ impl ServerContext {
     pub fn admin(&self) -> Client {
         Client::new(self.transport(), "kelson-server")
     }
+
+    /// Calls to the server at `url`, as an administrator.
+    pub fn connect(&self, url: &str) -> anyhow::Result<Https> {
+    let credentials = self.credentials.borrow().clone();
+    let config = Kubeconfig {
+        server: url.into(),
+        certificate_authority: credentials.keys.bundle(|set| &set.cluster).into(),
+        client_certificate: credentials.admin.certificate.clone().into(),
+        client_key: credentials.admin.key.clone().into(),
+        ..Kubeconfig::default()
+    };
+Https::new(&config).map_err(anyhow::Error::from_boxed)
+}
 
     /// What nodes learn about the cluster.
     pub fn info(&self) -> ClusterInfo {

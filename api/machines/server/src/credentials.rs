@@ -31,7 +31,7 @@ const API_NAMES: [&str; 7] = [
 /// The certificates of one renewal, and the keys that they were made of.
 pub struct Credentials {
     pub keys: Arc<ClusterKeys>,
-    /// Of the API server, followed by the cross-signed CAs.
+    /// Of the API server, followed by the intermediate and the cross-signed CAs.
     pub serving: Identity,
     pub kubelet_client: Identity,
     pub proxy_client: Identity,
@@ -91,7 +91,7 @@ impl StoredCredentials {
         let store = keep_or_sign(&keys.signers.store, member, read_store_identity(dir))?;
         let admin = keep_or_sign(&keys.signers.cluster, client("kubernetes-admin", Some(MASTERS)), read_admin(dir))?;
 
-        let bundle = keys.bundle(|set| &set.cluster);
+        let bundle = keys.server_bundle();
         dir.save_keys(keys)?;
         write(&dir.store_bundle(), &keys.bundle(|set| &set.store))?;
         write(&dir.store_identity(), &format!("{}{}", store.identity.certificate, store.identity.key))?;
@@ -149,6 +149,8 @@ impl Credentials {
         let signers = &keys.signers;
         let mut serving =
             signers.cluster.sign(LeafSpec { name: "kube-apiserver", hosts, ..LeafSpec::default() }, now, life)?;
+        // OpenSSL follows only the first issuer that fits, so the way to a custom root comes first.
+        serving.certificate.extend(signers.cluster.intermediates());
         serving.certificate.push_str(&keys.cross_signed.concat());
 
         Ok(Credentials {

@@ -46,8 +46,10 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
 pub fn found(options: &ServerOptions) -> Result<MemberRecord> {
     options.data_dir.check_no_token()?;
     let record = new_record(options)?;
-    options.data_dir.save_keys(&ClusterKeys::generate(options.new_settings()?, SystemTime::now())?)?;
+    let keys = ClusterKeys::generate(options.new_settings()?, SystemTime::now())?;
+    options.data_dir.save_keys(&options.data_dir.add_imported_ca(keys)?)?;
     options.data_dir.save_member(&record)?;
+    options.data_dir.delete_imported_ca();
     Ok(record)
 }
 
@@ -81,6 +83,7 @@ impl<'a> Sponsor<'a> {
     /// Adds this server as a learner, and writes the keys and its record. After an error neither the cluster nor the
     /// directory has anything of it; a learner that cannot be withdrawn is removed by the leader.
     pub async fn join(&self, options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
+        options.data_dir.check_no_imported_ca()?;
         let (mut record, response) = while_unavailable(PATIENCE, stop, || self.add_learner(options)).await?;
         record.store_id = response.store_id;
         let save = || {

@@ -6,6 +6,7 @@
 //! | `identity` | the name and the address of the last start |
 //! | `ranges` | the address ranges of pods and Services, and their IP families |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
+//! | `key_management` | the commands for service account keys and a custom CA; who needs an earlier key |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
 //! | `credentials`, `api_server`, `repair` | this server's certificates, their renewal, their use, and their repair |
 //! | `leader` | what only the store's leader runs: controllers, scheduler, promotions, rotations |
@@ -24,6 +25,7 @@ mod credentials;
 mod data_dir;
 mod identity;
 mod join;
+mod key_management;
 mod keys;
 mod kubernetes_version;
 mod leader;
@@ -46,12 +48,13 @@ pub use admin::AdminClient;
 pub use backup::BackupSettings;
 pub use data_dir::DataDir;
 pub use identity::{RecordedIdentity, wait_for_address};
-pub use keys::RotationKind;
+pub use key_management::protocol::KeyStatus;
+pub use keys::{CustomCa, RotationKind};
 pub use kubernetes_version::{ComponentFeatures, VersionOptions};
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset};
-pub use repair::{Repaired, repair_certificates};
+pub use repair::{Repaired, repair_certificates, repair_certificates_with};
 pub use restore::restore;
 pub use run::{RemovedServer, RunningServer, run, run_with};
 

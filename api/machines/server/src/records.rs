@@ -31,6 +31,8 @@ pub struct ServerReport {
     pub certificates_expire: String,
     /// Whether its signer keeps the enrollment in the renewed certificate of a node.
     pub keeps_enrollments: bool,
+    /// The newest format of the keys that it reads; 0 for the releases that know only the first.
+    pub keys_format: u32,
 }
 
 /// The keys as they were read from the store.
@@ -77,7 +79,7 @@ impl Records {
     pub async fn repair_cas(&self, now: SystemTime) -> Result<()> {
         let own = self.known.borrow().clone();
         let stored = self.keys().await?;
-        if let Some(repaired) = stored.keys.repaired(now)? {
+        if let Some(repaired) = stored.keys.repaired_like(now, &own)? {
             own.check_validity(now)?;
             self.replace_keys(stored.revision, &repaired).await?;
             tracing::info!("the cluster's CAs are repaired in the store");
@@ -156,7 +158,7 @@ mod tests {
         records.initialize().await.unwrap();
         assert!(records.repair_cas(now).await.is_err(), "no administrator has confirmed the clock");
 
-        records.known.send_replace(Arc::new(expired.repaired(now).unwrap().unwrap()));
+        records.known.send_replace(Arc::new(expired.repaired(now, None).unwrap().unwrap()));
         records.repair_cas(now).await.unwrap();
         records.keys().await.unwrap().keys.check_validity(now).unwrap();
         node.shutdown().await.unwrap();

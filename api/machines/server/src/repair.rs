@@ -1,10 +1,10 @@
-//! Repairs the certificates of a stopped server. It needs no other server, and changes no key.
+//! Repairs the certificates of a stopped server. It needs no other server, and makes no new CA key.
 //!
 //! The store is only read. The next start that has a quorum repairs the CAs there.
 
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kelson_engine::{KeyRange, RangeRequest};
 use kelson_node::discovery::JoinToken;
@@ -14,7 +14,7 @@ use kelson_wire::kube::Kubeconfig;
 use crate::credentials::{Reuse, StoredCredentials, StoredSpec};
 use crate::data_dir::{DataDir, MemberRecord};
 use crate::join::server_secret;
-use crate::keys::{ClusterKeys, check_clock};
+use crate::keys::{ClusterKeys, CustomCa, check_clock};
 use crate::{member, records, reserve};
 
 /// The defaults of the flags. The next start replaces what differs from its own.
@@ -34,6 +34,14 @@ pub struct Repaired {
 /// # Errors
 /// If the server runs, the clock was never set, or neither `keys.json` nor the token is left.
 pub async fn repair_certificates(dir: &DataDir) -> Result<Repaired> {
+    repair_certificates_with(dir, None).await
+}
+
+/// [`repair_certificates`] with the replacement for a custom CA that has expired.
+///
+/// # Errors
+/// As above, or if the replacement is missing or not needed.
+pub async fn repair_certificates_with(dir: &DataDir, custom: Option<CustomCa>) -> Result<Repaired> {
     let record = dir.member()?;
     let record =
         record.with_context(|| format!("{} has no member of a cluster (see --data-dir)", dir.path().display()))?;
@@ -43,9 +51,14 @@ pub async fn repair_certificates(dir: &DataDir) -> Result<Repaired> {
     reserve::release_if_full(dir);
 
     let found = find_keys(dir, &record).await?;
-    let repaired = found.repaired(now)?;
+    let custom = custom.map(|custom| custom.0);
+    let repaired = found.repaired(now, custom.as_ref())?;
     let has_renewed_cas = repaired.is_some();
     let keys = repaired.unwrap_or(found);
+    ensure!(
+        custom.is_none_or(|custom| keys.has_ca(&custom)),
+        "no CA of yours has expired: omit --ca-cert here, and pass it to `kelson server rotate ca` on a running server"
+    );
 
     let earlier = Kubeconfig::load(&dir.admin_kubeconfig()).ok();
     let spec = StoredSpec {

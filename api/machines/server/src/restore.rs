@@ -39,6 +39,7 @@ fn restore_backup<'a>(
             "{} has the data of a cluster: add --replace to delete it, or change --data-dir",
             dir.path().display()
         );
+        dir.check_no_imported_ca()?;
         // The revision of the restored store depends on the time.
         check_clock(SystemTime::now())?;
         let (name, db) = fetch_newest(source, secret, dir).await?;

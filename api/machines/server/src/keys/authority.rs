@@ -1,4 +1,4 @@
-//! Certificate authorities, and the certificates that they sign. Keys are ECDSA P-256.
+//! Certificate authorities, and the certificates that they sign. Generated keys are ECDSA P-256.
 
 use std::ops::Range;
 use std::time::{Duration, SystemTime};
@@ -8,13 +8,14 @@ use kelson_common::tls::{CertificateContents, PublicKey, Subject, Verifier, load
 use kelson_kube::pki::Identity;
 use kelson_wire::kube::timestamp;
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, PublicKeyData,
 };
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use serde::{Deserialize, Serialize};
 
+use super::issuing::CaReference;
 use super::random::random_hex;
 
 /// How long an authority is valid after it is made.
@@ -31,10 +32,13 @@ pub fn ca_start() -> SystemTime {
 /// A certificate authority with its key, both PEM.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
-    /// The common name. It is unique, so that clients find the issuer of a certificate in a bundle.
-    name: String,
+    /// The subject of a custom CA, or else a unique common name, by which clients find an issuer in a bundle.
+    pub name: String,
     pub certificate: String,
     pub key: String,
+    /// The certificates above a custom CA, with the root as the last. `None` for a generated one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) issuers: Option<Vec<String>>,
 }
 
 /// What a certificate is to say.
@@ -62,7 +66,22 @@ impl Authority {
         let name = format!("kelson-{purpose}-ca-{}", random_hex::<4>()?);
         let key = KeyPair::generate()?;
         let certificate = authority_params(&name, now).self_signed(&key)?.pem();
-        Ok(Authority { name, certificate, key: key.serialize_pem() })
+        Ok(Authority { name, certificate, key: key.serialize_pem(), issuers: None })
+    }
+
+    /// Whether the administrator has provided it.
+    pub fn is_custom(&self) -> bool {
+        self.issuers.is_some()
+    }
+
+    /// The certificates from its own to the root.
+    pub fn chain(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(&self.certificate).chain(self.issuers.iter().flatten()).map(String::as_str)
+    }
+
+    /// The chain without the root, which a server sends after its own certificate.
+    pub fn intermediates(&self) -> impl Iterator<Item = &str> {
+        self.chain().take(self.issuers.as_ref().map_or(0, Vec::len))
     }
 
     /// Replaces the certificate with a new one for the same name and key.
@@ -103,8 +122,9 @@ impl Authority {
     /// accept the servers of the successor.
     pub fn cross_sign(&self, successor: &Authority, now: SystemTime) -> Result<String> {
         let mut params = authority_params(&successor.name, now);
-        params.use_authority_key_identifier_extension = true;
-        Ok(params.signed_by(&KeyPair::from_pem(&successor.key)?, &self.issuer()?)?.pem())
+        let reference = CaReference::of(&successor.certificate)?;
+        params.key_identifier_method = reference.key_id_method();
+        self.issue(params, Some(&reference.name), &KeyPair::from_pem(&successor.key)?)
     }
 
     /// A new key with a certificate that is valid from `now` for `life`.
@@ -119,13 +139,12 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.extend(is_server.then_some(ExtendedKeyUsagePurpose::ServerAuth));
         params.extended_key_usages.extend(spec.is_client.then_some(ExtendedKeyUsagePurpose::ClientAuth));
-        params.use_authority_key_identifier_extension = true;
         let key = KeyPair::generate()?;
-        Ok(Identity { certificate: params.signed_by(&key, &self.issuer()?)?.pem(), key: key.serialize_pem() })
+        Ok(Identity { certificate: self.issue(params, None, &key)?, key: key.serialize_pem() })
     }
 
-    fn issuer(&self) -> Result<Issuer<'static, KeyPair>> {
-        Ok(Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?)
+    fn issue(&self, params: CertificateParams, subject: Option<&[u8]>, key: &KeyPair) -> Result<String> {
+        CaReference::of(&self.certificate)?.issue(&KeyPair::from_pem(&self.key)?, params, subject, key)
     }
 }
 

@@ -15,7 +15,7 @@ use super::random::{random, random_hex};
 /// Beginning of the credential in a token for servers.
 pub const SERVER_CREDENTIAL: &str = "server:";
 /// Format of [`ClusterKeys`]. It grows only with a change that older servers cannot ignore.
-const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 2;
 /// The format of a cluster without IPv6, which older servers can run.
 const IPV4_FORMAT: u32 = 1;
 
@@ -31,7 +31,7 @@ pub struct Authorities {
     pub proxy: Authority,
     /// For members of the store.
     pub store: Authority,
-    /// End of their validity, in seconds since 1970.
+    /// End of the validity of the generated ones, in seconds since 1970.
     pub(super) expires: u64,
 }
 
@@ -72,6 +72,18 @@ pub struct Rotation {
     pub step: u8,
 }
 
+/// The step of a change of the service account keys. Keys are PEM.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum AccountKeyStep {
+    /// The servers begin to verify with this private key.
+    Accept(String),
+    /// They begin to sign with it.
+    Sign,
+    /// Secrets with tokens of keys that were dropped get new ones.
+    RenewSecrets,
+}
+
 /// CAs, keys and settings of a cluster. It has no `Debug`, so that it cannot reach a log.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -89,7 +101,13 @@ pub struct ClusterKeys {
     pub cross_signed: Vec<String>,
     /// Grows with each step of a CA rotation. Nodes report the one that they have applied.
     pub ca_generation: u64,
+    /// The private key that signs tokens, PEM.
     pub service_account_key: String,
+    /// The public keys that have signed before it and still verify, PEM, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) earlier_account_keys: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_key_step: Option<AccountKeyStep>,
     /// The first one encrypts.
     pub(super) encryption_keys: Vec<EncryptionKey>,
     /// The secrets of server tokens. The first one counts; during a rotation the other one also unseals.
@@ -113,6 +131,11 @@ impl Authorities {
 
     pub fn expires(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_secs(self.expires)
+    }
+
+    /// The administrator's own CA among them.
+    pub fn custom(&self) -> Option<Authority> {
+        self.cluster.is_custom().then(|| self.cluster.clone())
     }
 
     /// What the clock showed when they were made.
@@ -160,11 +183,24 @@ impl ClusterKeys {
             cross_signed: Vec::new(),
             ca_generation: 1,
             service_account_key: rcgen::KeyPair::generate()?.serialize_pem(),
+            earlier_account_keys: Vec::new(),
+            account_key_step: None,
             encryption_keys: vec![EncryptionKey::generate()?],
             token_secrets: vec![random_hex::<32>()?],
             rotation: None,
             unknown: Map::new(),
         })
+    }
+
+    /// The keys of a new cluster with the administrator's CA.
+    pub fn with_custom_ca(mut self, custom: Authority) -> ClusterKeys {
+        self.signers.cluster = custom;
+        self.in_newest_format()
+    }
+
+    /// Keeps out the releases that would replace a custom CA, or verify tokens with one key only.
+    pub(super) fn in_newest_format(self) -> ClusterKeys {
+        ClusterKeys { format: FORMAT, ..self }
     }
 
     /// Reads the JSON form. Errors do not quote it.
@@ -182,6 +218,12 @@ impl ClusterKeys {
     /// The trusted certificates of one purpose, PEM. That of the signer is the first.
     pub fn bundle(&self, purpose: fn(&Authorities) -> &Authority) -> String {
         std::iter::once(&self.signers).chain(&self.also_trusted).map(|set| purpose(set).certificate.as_str()).collect()
+    }
+
+    /// What clients of the API trust, PEM. It has the issuers of a custom CA, because OpenSSL verifies up to a root. So it
+    /// must not verify clients.
+    pub fn server_bundle(&self) -> String {
+        std::iter::once(&self.signers).chain(&self.also_trusted).flat_map(|set| set.cluster.chain()).collect()
     }
 
     /// The EncryptionConfiguration of the API servers. It accepts no Secret in clear text.

@@ -2,14 +2,19 @@
 
 mod authority;
 mod cluster_keys;
+mod custom_ca;
+mod issuing;
 mod random;
 mod rotation;
 mod seal;
+mod service_account;
 #[cfg(test)]
 mod tests;
 mod validity;
 
 pub use authority::{Authority, LeafSpec, SignedLeaf};
-pub use cluster_keys::{ClusterKeys, ClusterSettings, Rotation, RotationKind, SERVER_CREDENTIAL};
+pub use cluster_keys::{AccountKeyStep, ClusterKeys, ClusterSettings, FORMAT as KEYS_FORMAT, Rotation, RotationKind, SERVER_CREDENTIAL};
+pub use custom_ca::CustomCa;
 pub use random::random_id;
+pub use service_account::key_id;
 pub use validity::{REPAIR, check_clock};

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result};
 
+use super::authority::Authority;
 use super::cluster_keys::{Authorities, ClusterKeys, EncryptionKey, Rotation, RotationKind};
 use super::random::random_hex;
 
@@ -28,16 +29,34 @@ impl RotationKind {
 }
 
 impl ClusterKeys {
-    /// The keys at the first step of a rotation. No other rotation may be under way.
+    /// The keys at the first step of a rotation. No other rotation may be under way. A custom CA stays.
     pub fn begin_rotation(&self, kind: RotationKind, now: SystemTime) -> Result<ClusterKeys> {
         let mut next = self.at_step(kind, 1);
         match kind {
-            // With a clock that is behind, the successors must not end before their predecessors.
-            RotationKind::Ca => next.also_trusted = Some(Authorities::generate(now.max(self.signers.issued()))?),
+            RotationKind::Ca => return self.begin_ca_rotation(self.signers.custom(), now),
             RotationKind::EncryptionKey => next.encryption_keys.push(EncryptionKey::generate()?),
             RotationKind::Token => next.token_secrets.push(random_hex::<32>()?),
         }
         Ok(next)
+    }
+
+    /// The same for a rotation of the CAs, after which the API has `custom`, or else a generated one.
+    pub fn begin_ca_rotation(&self, custom: Option<Authority>, now: SystemTime) -> Result<ClusterKeys> {
+        let mut next = self.at_step(RotationKind::Ca, 1);
+        // With a clock that is behind, the successors must not end before their predecessors.
+        let mut successors = Authorities::generate(now.max(self.signers.issued()))?;
+        if let Some(custom) = custom {
+            successors.cluster = custom;
+            next = next.in_newest_format();
+        }
+        next.also_trusted = Some(successors);
+        Ok(next)
+    }
+
+    /// The CAs that sign after the rotation, if one of the CAs is under way.
+    pub fn incoming_cas(&self) -> Option<&Authorities> {
+        let rotation = self.rotation.filter(|rotation| rotation.kind == RotationKind::Ca)?;
+        if rotation.step == 1 { self.also_trusted.as_ref() } else { Some(&self.signers) }
     }
 
     /// The keys at the next step of the rotation. After the third one there is no rotation.

@@ -124,8 +124,8 @@ fn servers_that_repair_expired_cas_one_by_one_accept_each_other() {
     let refusal = expired.check_validity(now).unwrap_err().to_string();
     assert!(refusal.contains("have expired") && refusal.contains("repair-certificates"), "{refusal}");
 
-    let [one, other] = [now, now + YEAR].map(|time| expired.repaired(time).unwrap().unwrap());
+    let [one, other] = [now, now + YEAR].map(|time| expired.repaired(time, None).unwrap().unwrap());
     assert!(verifies(&one.bundle(|set| &set.store), &other.signers.store, &[]));
-    assert!(one.repaired(now).unwrap().is_none() && one.signers.expires() > now + 9 * YEAR);
-    assert!(expired.repaired(SystemTime::UNIX_EPOCH).is_err(), "the clock was never set");
+    assert!(one.repaired(now, None).unwrap().is_none() && one.signers.expires() > now + 9 * YEAR);
+    assert!(expired.repaired(SystemTime::UNIX_EPOCH, None).is_err(), "the clock was never set");
 }

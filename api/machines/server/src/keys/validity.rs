@@ -1,7 +1,8 @@
 //! The validity of the CAs, and its repair.
 //!
 //! A repair signs a CA's certificate again, with the same name and key. All that the CA has signed stays valid, and
-//! servers that are repaired one by one accept each other.
+//! servers that are repaired one by one accept each other. A custom CA is not signed again: the administrator provides
+//! its replacement.
 
 use std::time::SystemTime;
 
@@ -30,15 +31,20 @@ impl Authorities {
         [&self.cluster, &self.kubelet, &self.proxy, &self.store]
     }
 
-    /// Signs all certificates again unless they are valid. Their end does not become earlier.
+    /// When the first of them ends, or an issuer of a custom CA.
+    pub fn first_end(&self) -> SystemTime {
+        self.cluster.chain().filter_map(validity).map(|period| period.end).fold(self.expires(), SystemTime::min)
+    }
+
+    /// Signs the generated certificates again unless they are valid. Their end does not become earlier.
     fn repair(&mut self, now: SystemTime) -> Result<()> {
-        if self.all().iter().all(|authority| is_valid(&authority.certificate, now)) {
+        if self.all().iter().all(|authority| authority.is_custom() || is_valid(&authority.certificate, now)) {
             return Ok(());
         }
 
         let issued = now.max(self.issued());
         for authority in [&mut self.cluster, &mut self.kubelet, &mut self.proxy, &mut self.store] {
-            authority.sign_again(issued)?;
+if !authority.is_custom() { authority.sign_again(issued)?; }
         }
         self.expires = (issued + CA_LIFE).duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         Ok(())
@@ -48,7 +54,7 @@ impl Authorities {
 impl ClusterKeys {
     /// Whether each CA has a readable certificate, and the key for it.
     pub fn are_intact(&self) -> bool {
-        std::iter::once(&self.signers).chain(&self.also_trusted).flat_map(Authorities::all).all(Authority::is_intact)
+        self.ca_sets().flat_map(Authorities::all).all(Authority::is_intact)
     }
 
     /// Checks the CAs that sign, and those that are about to.
@@ -65,17 +71,36 @@ impl ClusterKeys {
                 Some(period) if now >= period.end => format!("have expired at {}", timestamp::format(period.end)),
                 Some(_) => continue,
             };
+            let flags = if authority.is_custom() { " with a valid CA of yours in --ca-cert and --ca-key" } else { "" };
             bail!(
                 "the cluster's CAs {fault}, and this machine's clock shows {}. If the clock is wrong, {SET_CLOCK}. If \
-                 it is right, stop the server and {REPAIR}",
+                 it is right, stop the server and {REPAIR}{flags}",
                 timestamp::format(now)
             );
         }
         Ok(())
     }
 
-    /// The next keys, whose CAs are valid at `now`. `None` if these are.
-    pub fn repaired(&self, now: SystemTime) -> Result<Option<ClusterKeys>> {
+    /// The next keys, whose CAs are valid at `now`. `None` if these are. `custom` replaces a custom CA that is not.
+    pub fn repaired(&self, now: SystemTime, custom: Option<&Authority>) -> Result<Option<ClusterKeys>> {
+        self.repaired_with(now, &|_| custom.cloned())
+    }
+
+    /// The same with the custom CAs of `model`, which are these keys after a repair.
+    pub fn repaired_like(&self, now: SystemTime, model: &ClusterKeys) -> Result<Option<ClusterKeys>> {
+        self.repaired_with(now, &|own| model.ca_sets().find(|set| set.store.key == own.store.key)?.custom())
+    }
+
+    /// Whether this CA signs for the API, or is trusted during a rotation.
+    pub fn has_ca(&self, authority: &Authority) -> bool {
+        self.ca_sets().any(|set| set.cluster == *authority)
+    }
+
+    fn ca_sets(&self) -> impl Iterator<Item = &Authorities> {
+        std::iter::once(&self.signers).chain(&self.also_trusted)
+    }
+
+    fn repaired_with(&self, now: SystemTime, replacement: &dyn Fn(&Authorities) -> Option<Authority>) -> Result<Option<ClusterKeys>> {
         check_clock(now)?;
         if self.check_validity(now).is_ok() {
             return Ok(None);
@@ -85,7 +110,14 @@ impl ClusterKeys {
         next.ca_generation += 1;
         for authorities in std::iter::once(&mut next.signers).chain(&mut next.also_trusted) {
             authorities.repair(now)?;
+            if authorities.cluster.is_custom()
+                && !is_valid(&authorities.cluster.certificate, now)
+                && let Some(custom) = replacement(authorities)
+            {
+                authorities.cluster = custom;
+            }
         }
+        next.check_validity(now)?;
 
         // The key of a predecessor is gone after the second step of its rotation.
         let predecessors = next.also_trusted.as_ref().filter(|_| self.is_at_ca_step(2));

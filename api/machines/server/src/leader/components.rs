@@ -75,7 +75,7 @@ fn controllers_config(options: &ServerOptions, keys: &ClusterKeys) -> Config {
         key_pem: authority.key.clone(),
     };
     Config {
-        root_ca_pem: keys.bundle(|set| &set.cluster),
+        root_ca_pem: keys.server_bundle(),
         cluster_signing: Some(signing(&keys.signers.cluster)),
         signers: [("kubernetes.io/kubelet-serving".into(), signing(&keys.signers.kubelet))].into(),
         cluster_signing_duration: options.certificate_lifetime,

@@ -3,6 +3,7 @@
 //! The store's election takes the place of Kubernetes' Leases. It ends within two seconds after the loss of a leader,
 //! and costs no writes while nothing changes.
 
+mod account_key;
 mod components;
 mod learners;
 mod rotation;
@@ -32,16 +33,17 @@ pub async fn run(context: Arc<ServerContext>, stop: CancellationToken) -> Result
         let keys = context.keys();
         let mut tasks = Tasks::default();
         components::start(&context, &keys, &mut tasks);
-        // The components read CAs and settings only at their start.
+        // The components read CAs, keys and settings only at their start.
         let is_outdated = || {
             let current = context.keys();
-            current.ca_generation != keys.ca_generation || current.settings != keys.settings
+            current.ca_generation != keys.ca_generation || current.service_account_key != keys.service_account_key || current.settings != keys.settings
         };
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),
             () = until(|| !node.is_leader() || is_outdated()) => Ok(()),
             failure = tasks.failed() => Err(failure.into()),
             never = learners::run(node) => match never {},
+            never = account_key::run(&context, &keys.service_account_key) => match never {},
             never = rotation::run(&context) => match never {},
         };
         let stopped = tokio::time::timeout(STOP_TIMEOUT, tasks.stop()).await.unwrap_or(Ok(()));

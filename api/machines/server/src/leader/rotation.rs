@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kelson_common::clock::{ClockFile, ClockReading, SAVE_INTERVAL};
-use kelson_wire::kube::{Client, Gvr, PatchKind};
+use kelson_wire::kube::{Client, Gvr, PatchKind, timestamp};
 use kelson_wire::store::{ListOptions, Object};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -23,6 +23,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The CAs are replaced without a command when less than this is left.
 const ROTATE_BEFORE: Duration = Duration::from_secs(365 * 24 * 3600);
+/// The log announces the end of a custom CA for so long.
+const WARN_BEFORE: Duration = Duration::from_secs(90 * 24 * 3600);
 /// Time in which aggregated API servers and kubelets read a changed bundle.
 const CA_SETTLE_TIME: Duration = Duration::from_secs(2);
 const SECRETS: &str = "/registry/secrets/";
@@ -61,9 +63,15 @@ async fn step(context: &ServerContext, clock: &Arc<ClockFile>) -> Result<bool> {
     let records = &context.records;
     let StoredKeys { keys, revision } = records.keys().await?;
     let Some(status) = rotation_status(context, &keys).await? else {
+        let end = keys.signers.first_end();
+        if keys.signers.cluster.is_custom() && end < time.latest() + WARN_BEFORE {
+            let end = timestamp::format(end);
+            tracing::warn!("your CA or an issuer of it ends at {end}: run `kelson server rotate ca --ca-cert FILE`");
+        }
+
         let is_due = is_due(&keys, time);
         if is_due {
-            tracing::warn!("the cluster's CAs end within a year, and are rotated now");
+            tracing::warn!("the generated CAs end within a year, and are rotated now");
             records.replace_keys(revision, &keys.begin_rotation(RotationKind::Ca, SystemTime::now())?).await?;
         }
         return Ok(is_due);

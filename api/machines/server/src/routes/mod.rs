@@ -1,5 +1,6 @@
 //! `/kelson/v1/` on the API port: which client may call what.
 
+mod keys;
 mod members;
 mod nodes;
 mod refusal;
@@ -13,7 +14,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_kube::{Extension, User};
-use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, TIME_HEADER, TUNNEL_PATH};
+use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterResponse, TIME_HEADER, TUNNEL_PATH};
 use kelson_node::password::NODES_PATH;
 use kelson_node::tunnel::TunnelServer;
 use kelson_wire::kube::{Body, timestamp};
@@ -22,6 +23,8 @@ use subtle::ConstantTimeEq;
 
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::credentials::MASTERS;
+use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
+use crate::key_management::status::own_uses;
 use crate::protocol::{
     BACKUPS_PATH, JOIN_PATH, MAX_BODY_BYTES, METRICS_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
 };
@@ -67,7 +70,7 @@ impl Routes {
                 bundle.headers_mut().insert(TIME_HEADER, timestamp::to_unix(SystemTime::now()).0.into());
                 Ok(bundle)
             }
-            (Method::GET, CLUSTER_PATH, None) => require(user, AUTHENTICATED).and_then(|_| json(&context.info())),
+            (Method::GET, CLUSTER_PATH, None) => { require(user, AUTHENTICATED)?; json(&ClusterResponse::new(context.info(), context.keys().announced_key()?)) }
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
                 let user = require(user, "system:nodes")?;
                 let node = user.name.strip_prefix("system:node:");
@@ -108,6 +111,15 @@ impl Routes {
                 let made = tokio::time::timeout(BACKUP_WAIT, context.backups.back_up()).await.map_err(slow)?;
                 json(&made.map_err(failed)?)
             }
+            (Method::GET, KEYS_PATH, None) => {
+                require(user, MASTERS)?;
+                json(&keys::status(context).await?)
+            }
+            (Method::POST, KEYS_PATH, None) => {
+                let user = &require(user, MASTERS)?.name;
+                json(&keys::change(context, user, read_body(request).await?).await?)
+            }
+            (Method::GET, KEY_USES_PATH, None) => require(user, MASTERS).and_then(|_| json(&own_uses(context))),
             (Method::GET, ROTATION_PATH, None) => {
                 require(user, MASTERS)?;
                 json(&status::rotation(context).await?)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{Request, StatusCode};
 use kelson_engine::{Alarm, AlarmKind};
-use kelson_wire::kube::{Https, Kubeconfig, Transport, timestamp};
+use kelson_wire::kube::{Transport, timestamp};
 use tokio::time::timeout;
 
 use super::refusal::Refusal;
@@ -49,19 +49,11 @@ pub async fn cluster(context: &ServerContext) -> ClusterStatus {
     let name = |alarm: &Alarm| if alarm.kind == AlarmKind::Corrupt { "CORRUPT" } else { "NOSPACE" }.to_owned();
     let mut alarms: Vec<String> = context.node.reader().alarms().iter().map(name).collect();
     alarms.dedup();
-    ClusterStatus { servers, ca_expires: timestamp::format(context.keys().signers.expires()), rotation, alarms }
+    ClusterStatus { servers, ca_expires: timestamp::format(context.keys().signers.first_end()), rotation, alarms }
 }
 
 async fn probe(context: &ServerContext, url: &str) -> Option<StatusCode> {
-    let credentials = context.credentials.borrow().clone();
-    let config = Kubeconfig {
-        server: url.into(),
-        certificate_authority: credentials.keys.bundle(|set| &set.cluster).into(),
-        client_certificate: credentials.admin.certificate.clone().into(),
-        client_key: credentials.admin.key.clone().into(),
-        ..Kubeconfig::default()
-    };
-    let https = Https::new(&config).ok()?;
+    let https = context.connect(url).ok()?;
     let request = Request::get("/readyz").body(Bytes::new()).ok()?;
     Some(https.call(request).await.ok()?.status())
 }
@@ -79,6 +71,10 @@ pub async fn begin_rotation(context: &ServerContext, kind: &str) -> Result<(), R
         Some(running) if running == kind => return Ok(()),
         Some(running) => {
             let why = format!("another rotation is under way: wait for `kelson server rotate {}`", running.name());
+            return Err(Refusal::conflict(why));
+        }
+        None if kind == RotationKind::Ca && keys.signers.cluster.is_custom() => {
+            let why = "the cluster has a CA of yours: name the next one with --ca-cert and --ca-key, or add --generate";
             return Err(Refusal::conflict(why));
         }
         None => {}

@@ -1,0 +1,7 @@
+//! The commands for service account keys and for a custom CA.
+
+mod client;
+mod import;
+pub mod protocol;
+pub mod status;
+pub mod token_secrets;

@@ -1,0 +1,41 @@
+//! Requests and responses at [`KEYS_PATH`]. Earlier releases lack the path, so they cannot misread a request.
+
+use serde::{Deserialize, Serialize};
+
+/// `GET` has the [`KeyStatus`], and `POST` takes a [`KeyChange`].
+pub const KEYS_PATH: &str = "/kelson/v1/keys";
+/// `GET` has the names and seconds of [`KeyStatus::last_uses`] that the called server knows.
+pub const KEY_USES_PATH: &str = "/kelson/v1/key-uses";
+
+/// It has no `Debug`, so that no key can reach a log.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum KeyChange {
+    RotateServiceAccountKey,
+    RevokeServiceAccountKeys,
+    RetireServiceAccountKeys { force: bool },
+    /// A rotation of the CAs to this custom one with its key, PEM, or to a generated one.
+    RotateCa(Option<String>),
+}
+
+/// The keys of a cluster, without any secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+#[non_exhaustive]
+pub struct KeyStatus {
+    /// The CA of the API and its clients.
+    pub ca_subject: String,
+    pub ca_is_custom: bool,
+    /// The first end among the CAs and their issuers, RFC 3339.
+    pub ca_expires: String,
+    /// The `kid` of new tokens of service accounts.
+    pub signing_key: String,
+    /// Those of other tokens that are accepted.
+    pub verifying_keys: Vec<String>,
+    /// What the last change of these keys waits for. It has ended if this is empty.
+    pub waits_for: Vec<String>,
+    /// The nodes, Secrets and accounts that are known to need an earlier key.
+    pub holders: Vec<String>,
+    /// Seconds since each account has last presented a token of an earlier key. A server forgets them when it stops.
+    pub last_uses: std::collections::BTreeMap<String, u64>,
+}

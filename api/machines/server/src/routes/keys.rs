@@ -1,0 +1,70 @@
+//! Changes of the service account keys, and rotations to and from a custom CA.
+
+use std::time::SystemTime;
+
+use anyhow::{Result, ensure};
+
+use super::refusal::Refusal;
+use crate::context::{ServerContext, member_name};
+use crate::key_management::protocol::{KeyChange, KeyStatus};
+use crate::key_management::status;
+use crate::keys::{ClusterKeys, CustomCa, KEYS_FORMAT};
+use crate::records::StoredKeys;
+
+pub async fn status(context: &ServerContext) -> Result<KeyStatus> {
+    status::of(context, &context.records.keys().await?.keys).await
+}
+
+/// Stores the first step of a change. A rotation that is under way is not begun again.
+pub async fn change(context: &ServerContext, user: &str, change: KeyChange) -> Result<(), Refusal> {
+    let StoredKeys { keys, revision } = context.records.keys().await?;
+    require_this_release(context).await?;
+
+    let (what, next) = match change {
+        KeyChange::RotateServiceAccountKey if keys.rotates_account_key() => return Ok(()),
+        KeyChange::RotateServiceAccountKey => ("rotation of the service account key", keys.rotate_account_key()),
+        KeyChange::RevokeServiceAccountKeys => ("revocation of the service account keys", keys.revoke_account_keys()),
+        KeyChange::RetireServiceAccountKeys { .. } if keys.verifying_keys().len() == 1 => return Ok(()),
+        KeyChange::RetireServiceAccountKeys { force } => {
+            let holders = if force { Vec::new() } else { status::of(context, &keys).await?.holders };
+            if !holders.is_empty() {
+                return Err(Refusal::conflict(format!("no key is retired, because of {}: try again", holders.join(", "))));
+            }
+            ("retirement of the earlier service account keys", keys.retire_account_keys())
+        }
+        KeyChange::RotateCa(custom) => match rotate_ca(&keys, custom).transpose() {
+            Some(next) => ("rotation of the ca", next),
+            None => return Ok(()),
+        },
+    };
+
+    let next = next.map_err(|error| Refusal::conflict(format!("{error:#}")))?;
+    context.records.replace_keys(revision, &next).await?;
+    tracing::info!(user, "{what}: requested");
+    Ok(())
+}
+
+/// `None` if this rotation is under way.
+fn rotate_ca(keys: &ClusterKeys, custom: Option<String>) -> Result<Option<ClusterKeys>> {
+    let now = SystemTime::now();
+    let custom = custom.map(|text| CustomCa::parse(&[text], now)).transpose()?.map(|custom| custom.0);
+    let Some(running) = keys.rotation else { return keys.begin_ca_rotation(custom, now).map(Some) };
+
+    let is_same = keys.incoming_cas().is_some_and(|incoming| incoming.custom() == custom);
+    ensure!(is_same, "another rotation is under way: wait for `kelson server rotate {}`", running.kind.name());
+    Ok(None)
+}
+
+/// A server that cannot read the next keys would go on with the present ones.
+async fn require_this_release(context: &ServerContext) -> Result<(), Refusal> {
+    let reports = context.records.reports().await?;
+    for member in context.node.members() {
+        let why = match reports.get(&member.id) {
+            Some(report) if report.keys_format >= KEYS_FORMAT => continue,
+            Some(_) => "is of an earlier release: finish the upgrade first",
+            None => "has not finished its first start: wait for it, or remove it",
+        };
+        return Err(Refusal::conflict(format!("the server {} {why}", member_name(&member))));
+    }
+    Ok(())
+}

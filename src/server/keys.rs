@@ -150,4 +150,3 @@ pub async fn repair_certificates(dir: &DataDir, files: &CaFiles) -> Result<()> {
     }
     Ok(())
 }
-

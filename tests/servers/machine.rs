@@ -46,14 +46,19 @@ impl Machine {
 
     /// The same with these lines of the file in place of the name.
     pub fn begin_with(&self, lines: &str, flags: &[&str]) -> Program {
-        let Machine { name, address, .. } = self;
+        self.configure(lines);
+        Program::start(self.name, &mut self.command(flags))
+    }
+
+    /// Writes the configuration file, which subcommands read, too.
+    pub fn configure(&self, lines: &str) {
+        let address = &self.address;
         let settings = format!(
             "{lines}bind-address: {address}\napi-port: {API_PORT}\npeer-port: {PEER_PORT}\nno-node: true\n\
              data-dir: {}\n",
             self.data().display()
         );
         std::fs::write(self.folder.path().join("server.yaml"), settings).expect("a file");
-        Program::start(name, &mut self.command(flags))
     }
 
     pub fn start(&mut self, flags: &[&str]) {

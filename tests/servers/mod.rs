@@ -1,7 +1,9 @@
 //! `kelson server` without nodes: joins, refusals, rotations, and the loss of servers. `make high-availability` has
 //! real nodes and continuous load.
 
+mod account_keys;
 mod credentials;
+mod custom_ca;
 mod machine;
 mod nodes;
 mod restarts;
@@ -20,6 +22,7 @@ pub use machine::client;
 use machine::{API_PORT, Machine, PEER_PORT, files};
 
 const PASSWORD: &str = "a password that no file may have";
+const QUIET: &str = "--disable=dns,load-balancer,local-storage";
 
 /// Waits until all these servers are ready voters, and returns the name of the leader.
 fn leader(machines: &[Machine]) -> String {
@@ -101,7 +104,9 @@ fn only_administrators_manage_the_servers(runtime: &Runtime, first: &Machine) {
     let worker = Kubeconfig { token, ..anonymous.clone() };
     expect_code(runtime, &anonymous, "/kelson/v1/cluster", 401);
     expect_code(runtime, &worker, "/kelson/v1/cluster", 200);
-    for path in ["servers", "rotation", "tunnel", "metrics"].map(|name| format!("/kelson/v1/{name}")) {
+    for path in
+        ["servers", "rotation", "keys", "key-uses", "tunnel", "metrics"].map(|name| format!("/kelson/v1/{name}"))
+    {
         expect_code(runtime, &anonymous, &path, 401);
         expect_code(runtime, &worker, &path, 403);
     }

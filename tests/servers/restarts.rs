@@ -10,7 +10,6 @@ use super::*;
 use crate::clocks::authority_made_in;
 
 const REPAIR: &str = "repair-certificates";
-const QUIET: &str = "--disable=dns,load-balancer,local-storage";
 
 fn stop(machine: &mut Machine) {
     let mut program = machine.program.take().expect("it runs");

@@ -189,7 +189,8 @@ class Cluster:
         self.settle()
 
     def renew_token(self) -> None:
-        self.tokens["test"] = self.kubectl("create", "token", "test", "--duration=24h").strip()
+        admin = Kubectl(self.options.kubectl, self.servers[0].path(f"{SERVER}/admin.kubeconfig"), self.url)
+        self.tokens["test"] = admin("create", "token", "test", "--duration=24h").strip()
         self.kubectl("config", "set-credentials", "test", f"--token={self.tokens['test']}")
 
     def status(self) -> Any:

@@ -26,6 +26,11 @@ from pathlib import Path
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from ha_keys import (
+    a_revocation_of_the_service_account_key,
+    a_rotation_of_the_service_account_key,
+    a_rotation_to_a_custom_ca,
+)
 from machines import NETWORKS, Machine
 from web_application import SETTLE_SECONDS
 
@@ -143,6 +148,10 @@ STEPS: list[Step] = [
     a_rotation_of_the_ca,
     a_rotation_of_the_encryption_key,
     a_rolling_upgrade,
+    # The build before the upgrade may lack these.
+    a_rotation_of_the_service_account_key,
+    a_revocation_of_the_service_account_key,
+    a_rotation_to_a_custom_ca,
 ]
 
 

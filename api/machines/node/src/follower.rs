@@ -110,7 +110,12 @@ impl Follower {
     }
 
     /// Returns the key of [`ClusterResponse`]. Unless it is empty, kube-proxy's token is then of this key.
-    async fn refresh(&mut self, client: &Client, bootstrap: &Kubeconfig, own: &KubeletCertificates) -> Result<Option<String>> {
+    async fn refresh(
+        &mut self,
+        client: &Client,
+        bootstrap: &Kubeconfig,
+        own: &KubeletCertificates,
+    ) -> Result<Option<String>> {
         let response = match timeout(TIMEOUT, client.get_path::<ClusterResponse>(CLUSTER_PATH, &[])).await? {
             // The token has expired or ended, or its account was created anew.
             Err(ApiError::Status { code: 401, .. }) => {

@@ -63,7 +63,12 @@ impl AdminClient {
         self.until_rotated(kind, timeout, report).await
     }
 
-    pub(crate) async fn until_rotated(&self, kind: RotationKind, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
+    pub(crate) async fn until_rotated(
+        &self,
+        kind: RotationKind,
+        timeout: Duration,
+        report: impl Fn(&RotationStatus),
+    ) -> Result<()> {
         let started = Instant::now();
         let mut last = None;
         loop {
@@ -87,8 +92,8 @@ impl AdminClient {
     }
 
     async fn call<T: DeserializeOwned>(&self, method: Method, path: &str) -> Result<T> {
-self.call_with(method, path, Bytes::new()).await
-}
+        self.call_with(method, path, Bytes::new()).await
+    }
 
     /// Reads the kubeconfig for each call, because renewals and rotations replace it.
     pub(crate) async fn call_with<T: DeserializeOwned>(&self, method: Method, path: &str, body: Bytes) -> Result<T> {

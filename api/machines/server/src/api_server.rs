@@ -73,7 +73,7 @@ pub async fn follow(context: Arc<ServerContext>, tls: ServerTls) -> Result<()> {
             version: VERSION.into(),
             certificates_expire: timestamp::format(credentials.expires),
             keeps_enrollments: true,
-keys_format: KEYS_FORMAT,
+            keys_format: KEYS_FORMAT,
         };
         let reported = async {
             let id = context.node.status().member_id;

@@ -54,16 +54,16 @@ impl ServerContext {
 
     /// Calls to the server at `url`, as an administrator.
     pub fn connect(&self, url: &str) -> anyhow::Result<Https> {
-    let credentials = self.credentials.borrow().clone();
-    let config = Kubeconfig {
-        server: url.into(),
-        certificate_authority: credentials.keys.bundle(|set| &set.cluster).into(),
-        client_certificate: credentials.admin.certificate.clone().into(),
-        client_key: credentials.admin.key.clone().into(),
-        ..Kubeconfig::default()
-    };
-Https::new(&config).map_err(anyhow::Error::from_boxed)
-}
+        let credentials = self.credentials.borrow().clone();
+        let config = Kubeconfig {
+            server: url.into(),
+            certificate_authority: credentials.keys.bundle(|set| &set.cluster).into(),
+            client_certificate: credentials.admin.certificate.clone().into(),
+            client_key: credentials.admin.key.clone().into(),
+            ..Kubeconfig::default()
+        };
+        Https::new(&config).map_err(anyhow::Error::from_boxed)
+    }
 
     /// What nodes learn about the cluster.
     pub fn info(&self) -> ClusterInfo {

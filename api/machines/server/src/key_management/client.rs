@@ -33,7 +33,8 @@ impl AdminClient {
     /// # Errors
     /// If it is refused, or has not ended within `timeout`. The servers continue it then.
     pub async fn rotate_service_account_key(&self, revoke: bool, timeout: Duration, report: Report<'_>) -> Result<()> {
-        self.change(if revoke { KeyChange::RevokeServiceAccountKeys } else { KeyChange::RotateServiceAccountKey }).await?;
+        self.change(if revoke { KeyChange::RevokeServiceAccountKeys } else { KeyChange::RotateServiceAccountKey })
+            .await?;
         self.until_applied(timeout, report).await
     }
 
@@ -59,7 +60,12 @@ impl AdminClient {
     ///
     /// # Errors
     /// As [`AdminClient::rotate`].
-    pub async fn rotate_ca_to(&self, custom: Option<&CustomCa>, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
+    pub async fn rotate_ca_to(
+        &self,
+        custom: Option<&CustomCa>,
+        timeout: Duration,
+        report: impl Fn(&RotationStatus),
+    ) -> Result<()> {
         self.change(KeyChange::RotateCa(custom.map(CustomCa::reveal))).await?;
         self.until_rotated(RotationKind::Ca, timeout, report).await
     }
@@ -88,7 +94,13 @@ impl AdminClient {
     }
 
     /// Waits until a list of the status is empty. Returns what is left of it after `timeout`.
-    async fn until_empty(&self, list: fn(KeyStatus) -> Vec<String>, interval: Duration, timeout: Duration, report: Report<'_>) -> String {
+    async fn until_empty(
+        &self,
+        list: fn(KeyStatus) -> Vec<String>,
+        interval: Duration,
+        timeout: Duration,
+        report: Report<'_>,
+    ) -> String {
         let started = Instant::now();
         let mut reported = String::new();
         loop {

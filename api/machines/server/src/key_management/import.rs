@@ -32,7 +32,8 @@ impl DataDir {
         }
 
         let read = || CustomCa::parse(&[std::fs::read(&path)?], SystemTime::now());
-        let custom = read().with_context(|| format!("cannot use {} (see `kelson server import-ca`)", path.display()))?;
+        let custom =
+            read().with_context(|| format!("cannot use {} (see `kelson server import-ca`)", path.display()))?;
         Ok(keys.with_custom_ca(custom.0))
     }
 

@@ -13,7 +13,9 @@ pub const KEY_USES_PATH: &str = "/kelson/v1/key-uses";
 pub enum KeyChange {
     RotateServiceAccountKey,
     RevokeServiceAccountKeys,
-    RetireServiceAccountKeys { force: bool },
+    RetireServiceAccountKeys {
+        force: bool,
+    },
     /// A rotation of the CAs to this custom one with its key, PEM, or to a generated one.
     RotateCa(Option<String>),
 }

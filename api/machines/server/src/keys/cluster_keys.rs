@@ -220,8 +220,8 @@ impl ClusterKeys {
         std::iter::once(&self.signers).chain(&self.also_trusted).map(|set| purpose(set).certificate.as_str()).collect()
     }
 
-    /// What clients of the API trust, PEM. It has the issuers of a custom CA, because OpenSSL verifies up to a root. So it
-    /// must not verify clients.
+    /// What clients of the API trust, PEM. It has the issuers of a custom CA, because OpenSSL verifies up to a root.
+    /// So it must not verify clients.
     pub fn server_bundle(&self) -> String {
         std::iter::once(&self.signers).chain(&self.also_trusted).flat_map(|set| set.cluster.chain()).collect()
     }

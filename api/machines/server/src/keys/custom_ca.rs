@@ -78,7 +78,10 @@ fn read(text: &str, now: SystemTime) -> Result<Authority> {
         if !certificates.contains(&certificate) {
             certificates.push(certificate);
         }
-        ensure!(certificates.len() <= MAX_CHAIN, "there are over {MAX_CHAIN} certificates: keep the CA and its issuers");
+        ensure!(
+            certificates.len() <= MAX_CHAIN,
+            "there are over {MAX_CHAIN} certificates: keep the CA and its issuers"
+        );
     }
     ensure!(
         !certificates.is_empty(),

@@ -41,7 +41,13 @@ impl CaReference {
     }
 
     /// A certificate of this CA for `key`, PEM. `subject` replaces the name in `params`.
-    pub fn issue(&self, own_key: &KeyPair, mut params: CertificateParams, subject: Option<&[u8]>, key: &KeyPair) -> Result<String> {
+    pub fn issue(
+        &self,
+        own_key: &KeyPair,
+        mut params: CertificateParams,
+        subject: Option<&[u8]>,
+        key: &KeyPair,
+    ) -> Result<String> {
         let mut placeholder = CertificateParams::default();
         placeholder.key_identifier_method = self.key_id_method();
         params.use_authority_key_identifier_extension = true;

@@ -13,7 +13,9 @@ mod tests;
 mod validity;
 
 pub use authority::{Authority, LeafSpec, SignedLeaf};
-pub use cluster_keys::{AccountKeyStep, ClusterKeys, ClusterSettings, FORMAT as KEYS_FORMAT, Rotation, RotationKind, SERVER_CREDENTIAL};
+pub use cluster_keys::{
+    AccountKeyStep, ClusterKeys, ClusterSettings, FORMAT as KEYS_FORMAT, Rotation, RotationKind, SERVER_CREDENTIAL,
+};
 pub use custom_ca::CustomCa;
 pub use random::random_id;
 pub use service_account::key_id;

@@ -70,7 +70,10 @@ impl ClusterKeys {
 
     /// The keys without those that no longer sign.
     pub fn retire_account_keys(&self) -> Result<ClusterKeys> {
-        ensure!(!self.rotates_account_key(), "a rotation is under way: wait for `kelson server rotate service-account-key`");
+        ensure!(
+            !self.rotates_account_key(),
+            "a rotation is under way: wait for `kelson server rotate service-account-key`"
+        );
         Ok(self.with_only(self.service_account_key.clone()))
     }
 

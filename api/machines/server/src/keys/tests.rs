@@ -129,3 +129,62 @@ fn servers_that_repair_expired_cas_one_by_one_accept_each_other() {
     assert!(one.repaired(now, None).unwrap().is_none() && one.signers.expires() > now + 9 * YEAR);
     assert!(expired.repaired(SystemTime::UNIX_EPOCH, None).is_err(), "the clock was never set");
 }
+
+/// The file of a root CA with its key.
+fn custom_file(end: SystemTime) -> String {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.not_after = end.into();
+    params.self_signed(&key).unwrap().pem() + &key.serialize_pem()
+}
+
+fn custom_ca(years: u32) -> Authority {
+    let now = SystemTime::now();
+    CustomCa::parse(&[custom_file(now + years * YEAR)], now).unwrap().0
+}
+
+#[test]
+fn a_custom_ca_outlasts_the_rotation_and_the_repair_of_the_generated_ones() {
+    let custom = custom_ca(30);
+    let keys = new_keys().with_custom_ca(custom.clone());
+    for state in rotate(keys.clone(), RotationKind::Ca) {
+        assert!(state.signers.cluster == custom);
+        let repaired = state.repaired(SystemTime::now() + 11 * YEAR, Some(&custom_ca(40))).unwrap().unwrap();
+        assert!(repaired.signers.cluster == custom && repaired.signers.store != keys.signers.store);
+    }
+}
+
+#[test]
+fn an_expired_custom_ca_is_repaired_only_with_its_replacement() {
+    let now = SystemTime::now();
+    let later = now + 2 * YEAR;
+    let replacement = custom_ca(5);
+    let signing = new_keys().with_custom_ca(custom_ca(1));
+    let incoming = new_keys().begin_ca_rotation(Some(custom_ca(1)), now).unwrap();
+    assert!(signing.signers.first_end() < later);
+
+    for keys in [signing, incoming.advance_rotation(now).unwrap(), incoming] {
+        assert!(keys.repaired(later, None).err().unwrap().to_string().contains("--ca-cert"));
+        let in_files = keys.repaired(later, Some(&replacement)).unwrap().unwrap();
+        let in_store = keys.repaired_like(later, &in_files).unwrap().unwrap();
+        assert!(in_store.has_ca(&replacement) && in_store.signers.store == keys.signers.store);
+    }
+}
+
+#[test]
+fn a_damaged_file_is_refused_without_its_key_or_gives_a_ca_that_works() {
+    let now = SystemTime::now();
+    let file = custom_file(now + YEAR);
+    let secret = file.lines().rev().nth(3).unwrap();
+    for (position, byte) in (0..file.len()).flat_map(|position| [(position, b'A'), (position, b'/')]) {
+        let mut damaged = file.clone().into_bytes();
+        damaged[position] = byte;
+        for input in [&damaged[..], &damaged[..position]] {
+            match CustomCa::parse(&[input], now) {
+                Ok(CustomCa(custom)) => assert!(custom.is_intact() && verifies(&custom.certificate, &custom, &[])),
+                Err(error) => assert!(!format!("{error:#}").contains(secret)),
+            }
+        }
+    }
+}

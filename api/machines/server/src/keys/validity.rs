@@ -44,7 +44,9 @@ impl Authorities {
 
         let issued = now.max(self.issued());
         for authority in [&mut self.cluster, &mut self.kubelet, &mut self.proxy, &mut self.store] {
-if !authority.is_custom() { authority.sign_again(issued)?; }
+            if !authority.is_custom() {
+                authority.sign_again(issued)?;
+            }
         }
         self.expires = (issued + CA_LIFE).duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         Ok(())
@@ -100,7 +102,11 @@ impl ClusterKeys {
         std::iter::once(&self.signers).chain(&self.also_trusted)
     }
 
-    fn repaired_with(&self, now: SystemTime, replacement: &dyn Fn(&Authorities) -> Option<Authority>) -> Result<Option<ClusterKeys>> {
+    fn repaired_with(
+        &self,
+        now: SystemTime,
+        replacement: &dyn Fn(&Authorities) -> Option<Authority>,
+    ) -> Result<Option<ClusterKeys>> {
         check_clock(now)?;
         if self.check_validity(now).is_ok() {
             return Ok(None);

@@ -36,7 +36,9 @@ pub async fn run(context: Arc<ServerContext>, stop: CancellationToken) -> Result
         // The components read CAs, keys and settings only at their start.
         let is_outdated = || {
             let current = context.keys();
-            current.ca_generation != keys.ca_generation || current.service_account_key != keys.service_account_key || current.settings != keys.settings
+            current.ca_generation != keys.ca_generation
+                || current.service_account_key != keys.service_account_key
+                || current.settings != keys.settings
         };
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),

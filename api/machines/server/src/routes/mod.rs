@@ -70,7 +70,10 @@ impl Routes {
                 bundle.headers_mut().insert(TIME_HEADER, timestamp::to_unix(SystemTime::now()).0.into());
                 Ok(bundle)
             }
-            (Method::GET, CLUSTER_PATH, None) => { require(user, AUTHENTICATED)?; json(&ClusterResponse::new(context.info(), context.keys().announced_key()?)) }
+            (Method::GET, CLUSTER_PATH, None) => {
+                require(user, AUTHENTICATED)?;
+                json(&ClusterResponse::new(context.info(), context.keys().announced_key()?))
+            }
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
                 let user = require(user, "system:nodes")?;
                 let node = user.name.strip_prefix("system:node:");

@@ -268,10 +268,29 @@ ipv6: build peers ## a server and a worker with only IPv6, or with ARGS="--famil
 		$(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
 	@tests/suites/ipv6.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/ipv6" --kubectl "$(KUBECTL)" $(ARGS)
 
+.PHONY: ingress csi runtimes
+ingress: ## the ingress add-on with Traefik on two nodes, as root
+csi: ## the CSI hostpath driver on a server and a worker, as root: make csi ARGS="--driver DIR"
+runtimes: ## two nodes with Moby and cri-dockerd, as root: make runtimes ARGS="--moby DIR"
+ingress csi runtimes: build peers
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
+	@tests/suites/$@.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/$@" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: high-availability
-high-availability: build peers ## three servers and two workers with real containers, through failures and rotations, as root
+high-availability: build peers debian-ssh ## three servers and two workers with real containers, through failures and rotations, as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
-	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" $(ARGS)
+	@tests/suites/high_availability.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/high-availability" --kubectl "$(KUBECTL)" \
+		--debian "$(CACHE)/debian-ssh" $(ARGS)
+
+.PHONY: debian-ssh deployment-test
+debian-ssh:
+	@{ command -v mmdebstrap && command -v ssh; } >/dev/null || bash .ci/packages mmdebstrap openssh-client
+	@tests/suites/ssh_machines.py "$(CACHE)/debian-ssh"
+
+deployment-test: build peers debian-ssh ## deploys and upgrades over SSH, with the files of `make package package-node`, as root
+	@tests/suites/deployment.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/deployment" \
+		$$(find "$(CARGO_TARGET_DIR)/package" -name 'kelson*.deb' -o -name 'kelson*.tar.gz') \
+		--kubectl "$(KUBECTL)" --debian "$(CACHE)/debian-ssh" $(ARGS)
 
 .PHONY: soak
 soak: compile peers ## that cluster for an hour under pod churn and random faults, as root: make soak ARGS="--seed 1"
@@ -404,6 +423,7 @@ manual: ## builds the manual into the cache, and checks its links
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"
 	@"$(CACHE)/lint/bin/python" -B api/kubernetes/schema/generate
+	@"$(CACHE)/lint/bin/python" -B api/machines/addons/generate.py
 
 share-target:
 	@bash .ci/share-target "$(CARGO_TARGET_DIR)"

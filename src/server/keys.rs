@@ -59,7 +59,11 @@ impl CaFiles {
         let paths = std::iter::once(certificate).chain(&self.ca_key);
         let files = paths.map(|path| read(path).with_context(|| format!("cannot read {}", path.display())));
         let parsed = CustomCa::parse(&files.collect::<Result<Vec<_>>>()?, SystemTime::now());
-        parsed.map(Some).with_context(|| format!("cannot use the CA in {}", certificate.display()))
+        let custom = parsed.with_context(|| format!("cannot use the CA in {}", certificate.display()))?;
+
+        let days = custom.expires().duration_since(SystemTime::now()).unwrap_or_default().as_secs() / (24 * 3600);
+        println!("your CA is valid for {days} more days; replace it in time with `kelson server rotate ca --ca-cert`");
+        Ok(Some(custom))
     }
 }
 
@@ -79,7 +83,11 @@ pub async fn rotate(admin: &AdminClient, flags: RotateFlags) -> Result<()> {
     match RotationKind::parse(&kind) {
         Some(_) if names_ca => admin.rotate_ca_to(files.load()?.as_ref(), timeout, print_rotation).await?,
         Some(kind) => admin.rotate(kind, timeout, print_rotation).await?,
-        None => admin.rotate_service_account_key(revoke, timeout, &print_waiting).await?,
+        None if revoke => {
+            let report = |names: &str| println!("the keys are revoked; waiting for the confirmation of {names}");
+            admin.rotate_service_account_key(true, timeout, &report).await?;
+        }
+        None => admin.rotate_service_account_key(false, timeout, &print_waiting).await?,
     }
     println!("rotated the {kind}");
     if kind == ACCOUNT_KEY && !revoke {

@@ -4,6 +4,7 @@ mod backup;
 pub mod config_file;
 mod keys;
 mod run;
+mod upgrade;
 
 use std::path::PathBuf;
 
@@ -54,6 +55,8 @@ enum ServerCommand {
     RetireKeys(keys::RetireFlags),
     /// Give a new cluster your own CA, before the first start of its first server.
     ImportCa(keys::CaFiles),
+    /// Upgrade all servers and then all workers over SSH, one at a time and with drains. Stops at the first failure.
+    Upgrade(Box<upgrade::UpgradeFlags>),
     /// Make a backup now, and print its name.
     Backup,
     /// List the backups at a location.
@@ -88,6 +91,7 @@ pub async fn run(server: Server) -> Result<()> {
         Some(ServerCommand::Rotate(flags)) => keys::rotate(&admin, flags).await?,
         Some(ServerCommand::RetireKeys(flags)) => keys::retire(&admin, flags).await?,
         Some(ServerCommand::ImportCa(files)) => keys::import_ca(&dir, &files)?,
+        Some(ServerCommand::Upgrade(flags)) => Box::pin(upgrade::run(*flags, &dir)).await?,
         Some(ServerCommand::Backup) => println!("{}", admin.back_up().await?),
         Some(ServerCommand::Backups { location, output }) => backup::list(&location, &dir, output).await?,
         Some(ServerCommand::Restore(flags)) => backup::restore(flags, &dir).await?,

@@ -46,6 +46,16 @@ impl NodeLayout {
         self.folder.join("config").join(name)
     }
 
+    /// The file with the endpoint of another runtime than the node's own containerd.
+    pub(crate) fn runtime_record(&self) -> PathBuf {
+        self.config("runtime-endpoint")
+    }
+
+    /// Whether a node has run in the folder.
+    pub(crate) fn has_node(&self) -> bool {
+        self.config("containerd.toml").exists() || self.runtime_record().exists()
+    }
+
     /// Credentials that the kubelet got for its certificate request.
     pub(crate) fn kubelet_credentials(&self) -> PathBuf {
         self.config("kubelet.kubeconfig")
@@ -347,8 +357,13 @@ pub fn refresh_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<()> {
         return Ok(());
     }
     let ranges = if ranges.is_empty() { &present } else { ranges };
+    layout.write(NETWORK_FILE, &filled_network(layout, ranges)?)
+}
+
+/// The template of the pod network with the node's ranges.
+pub fn filled_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<String> {
     let ranges = Value::from_iter(ranges.iter().map(|range| json!([{"subnet": range.to_string()}]))).to_string();
-    layout.write(NETWORK_FILE, &std::fs::read_to_string(layout.config("network.template"))?.replace(RANGES, &ranges))
+    Ok(std::fs::read_to_string(layout.config("network.template"))?.replace(RANGES, &ranges))
 }
 
 #[cfg(test)]

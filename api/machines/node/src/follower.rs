@@ -1,5 +1,6 @@
 //! Follows the cluster while a node runs: its servers, its CA, its service account key and its switches.
 
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -21,6 +22,9 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Time in which a new kubelet has written the tokens of its pods, and client-go, which takes a minute, has read them.
 const TOKEN_RELOAD: Duration = Duration::from_secs(90);
+/// Nodes spread their starts for a new key over so many times [`INTERVAL`]. Before Kubernetes 1.35, a new kubelet takes
+/// its pods out of their Services until it has probed them.
+const SPREAD_INTERVALS: u64 = 10;
 
 /// The state of a node of `kelson server` that outlives its programs.
 pub struct Follower {
@@ -70,6 +74,7 @@ impl Follower {
         let started_at = Instant::now();
         // A kubelet requests all tokens again at its start. Otherwise it keeps them for up to a day.
         let mut kubelet_key = self.proxy_key();
+        let mut delay = RandomState::new().hash_one(()) % SPREAD_INTERVALS;
         let mut reported = String::new();
         loop {
             let refreshed = self.refresh(client, bootstrap, certificates).await;
@@ -92,13 +97,16 @@ impl Follower {
                 certificates.prune();
             }
 
-            match refreshed.ok().flatten() {
-                Some(key) if key.is_empty() => kubelet_key = None,
-                Some(key) if kubelet_key.as_ref() != Some(&key) => {
+            match refreshed {
+                // The token was refused, so those of the pods may be revoked, too. Or the server is older.
+                Ok(None) => delay = 0,
+                Ok(Some(key)) if key.is_empty() => kubelet_key = None,
+                Ok(Some(key)) if kubelet_key.as_ref() != Some(&key) && delay > 0 => delay -= 1,
+                Ok(Some(key)) if kubelet_key.as_ref() != Some(&key) => {
                     tracing::info!("the programs of the node start again, for tokens of a new service account key");
                     return;
                 }
-                Some(key) if started_at.elapsed() >= TOKEN_RELOAD => annotations.set(ACCOUNT_KEY, Some(key)),
+                Ok(Some(key)) if started_at.elapsed() >= TOKEN_RELOAD => annotations.set(ACCOUNT_KEY, Some(key)),
                 _ => {}
             }
             sleep(INTERVAL).await;

@@ -86,6 +86,7 @@ pub async fn follow(context: Arc<ServerContext>, tls: ServerTls) -> Result<()> {
         // Without a quorum the report waits, and renewals must not.
         tokio::select! {
             changed = renewals.changed() => changed?,
+            failed = context.account_keys.follow(&context.gateway, &context.records) => failed?,
             () = reported => {}
         }
     }
@@ -99,6 +100,6 @@ async fn apply(context: &ServerContext, tls: &ServerTls, credentials: &Credentia
     tls.replace_certificates(&credentials.serving, &context.options.api.tls.named)?;
     gateway.replace_kubelet_client(kubelet_client(credentials))?;
     gateway.replace_proxy_client(credentials.proxy_client.clone())?;
-    gateway.replace_service_account_keys(&keys.service_account_key, &keys.verifying_keys())?;
+    context.account_keys.update(gateway, &context.records)?;
     Ok(gateway.replace_encryption(&keys.encryption_config()).await?)
 }

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::VERSION;
 use crate::backup::BackupHandle;
 use crate::credentials::{Credentials, MASTERS};
+use crate::key_management::applied::AppliedKeys;
 use crate::keys::ClusterKeys;
 use crate::kubernetes_version::ComponentFeatures;
 use crate::options::ServerOptions;
@@ -30,6 +31,7 @@ pub struct ServerContext {
     pub records: Records,
     pub credentials: watch::Receiver<Arc<Credentials>>,
     pub gateway: Gateway,
+    pub account_keys: AppliedKeys,
     pub features: ComponentFeatures,
     pub backups: BackupHandle,
     pub scheduler: kelson_scheduler::Settings,

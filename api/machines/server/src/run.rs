@@ -329,6 +329,7 @@ async fn start_api(
         records: records.clone(),
         credentials,
         gateway: gateway.clone(),
+        account_keys: Default::default(),
         features,
         backups,
         scheduler_metrics: scheduler.new_metrics(),

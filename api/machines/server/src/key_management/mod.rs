@@ -1,5 +1,6 @@
 //! The commands for service account keys and for a custom CA.
 
+pub mod applied;
 mod client;
 mod import;
 pub mod protocol;

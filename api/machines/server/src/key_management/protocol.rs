@@ -1,10 +1,12 @@
 //! Requests and responses at [`KEYS_PATH`]. Earlier releases lack the path, so they cannot misread a request.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// `GET` has the [`KeyStatus`], and `POST` takes a [`KeyChange`].
 pub const KEYS_PATH: &str = "/kelson/v1/keys";
-/// `GET` has the names and seconds of [`KeyStatus::last_uses`] that the called server knows.
+/// `GET` has the [`KeyUses`] of the server that is called.
 pub const KEY_USES_PATH: &str = "/kelson/v1/key-uses";
 
 /// It has no `Debug`, so that no key can reach a log.
@@ -18,6 +20,15 @@ pub enum KeyChange {
     },
     /// A rotation of the CAs to this custom one with its key, PEM, or to a generated one.
     RotateCa(Option<String>),
+}
+
+/// What one server has seen since its start or the last change of the keys.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct KeyUses {
+    pub watched_seconds: u64,
+    /// As [`KeyStatus::last_uses`].
+    pub last_uses: BTreeMap<String, u64>,
 }
 
 /// The keys of a cluster, without any secret.
@@ -38,6 +49,7 @@ pub struct KeyStatus {
     pub waits_for: Vec<String>,
     /// The nodes, Secrets and accounts that are known to need an earlier key.
     pub holders: Vec<String>,
-    /// Seconds since each account has last presented a token of an earlier key. A server forgets them when it stops.
-    pub last_uses: std::collections::BTreeMap<String, u64>,
+    /// Seconds since each account has last presented a token of an earlier key. Each server knows the latest 64 since
+    /// its start or the last rotation.
+    pub last_uses: BTreeMap<String, u64>,
 }

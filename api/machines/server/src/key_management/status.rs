@@ -1,6 +1,5 @@
 //! Which keys the cluster has, and who still needs the earlier ones.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -11,7 +10,7 @@ use kelson_node::discovery::ACCOUNT_KEY;
 use kelson_raft::Member;
 use kelson_wire::kube::timestamp;
 
-use super::protocol::{KEY_USES_PATH, KeyStatus};
+use super::protocol::{KEY_USES_PATH, KeyStatus, KeyUses};
 use super::token_secrets;
 use crate::context::{ServerContext, member_name};
 use crate::keys::{ClusterKeys, key_id};
@@ -49,10 +48,13 @@ async fn find_holders(context: &ServerContext, status: &mut KeyStatus) -> Result
     let members = context.node.members();
     let answers = join_all(members.iter().map(|member| uses_at(context, member))).await;
     for (member, answer) in members.iter().zip(answers) {
-        if answer.is_err() {
-            holders.push(format!("server {} (no answer)", member_name(member)));
+        let name = member_name(member);
+        match &answer {
+            Ok(uses) if uses.watched_seconds >= QUIET_SECONDS => {}
+            Ok(_) => holders.push(format!("server {name} (watching for uses)")),
+            Err(_) => holders.push(format!("server {name} (no answer)")),
         }
-        for (user, seconds) in answer.unwrap_or_default() {
+        for (user, seconds) in answer.unwrap_or_default().last_uses {
             let least = status.last_uses.entry(user).or_insert(seconds);
             *least = seconds.min(*least);
         }
@@ -73,12 +75,13 @@ async fn find_holders(context: &ServerContext, status: &mut KeyStatus) -> Result
 }
 
 /// The response at [`KEY_USES_PATH`].
-pub fn own_uses(context: &ServerContext) -> BTreeMap<String, u64> {
+pub fn own_uses(context: &ServerContext) -> KeyUses {
     let uses = context.gateway.users_of_other_service_account_keys();
-    uses.into_iter().map(|(user, elapsed)| (user, elapsed.as_secs())).collect()
+    let last_uses = uses.into_iter().map(|(user, elapsed)| (user, elapsed.as_secs())).collect();
+    KeyUses { watched_seconds: context.account_keys.age().as_secs(), last_uses }
 }
 
-async fn uses_at(context: &ServerContext, member: &Member) -> Result<BTreeMap<String, u64>> {
+async fn uses_at(context: &ServerContext, member: &Member) -> Result<KeyUses> {
     let server = context.connect(member.client_urls.first().context("it has never started")?)?;
     let request = Request::get(KEY_USES_PATH).body(Bytes::new())?;
     tokio::time::timeout(CALL_TIMEOUT, protocol::call(&server, request)).await?

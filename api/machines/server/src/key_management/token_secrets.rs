@@ -44,8 +44,10 @@ pub async fn list(client: &Client) -> Result<Vec<TokenSecret>> {
     }
 }
 
-/// Removes the tokens of all keys but `signing`, so that the token controller writes new ones.
+/// Removes the tokens of all keys but `signing`, so that the token controller writes new ones. A Secret that fails does
+/// not hold up the others.
 pub async fn renew(client: &Client, signing: &str) -> Result<()> {
+    let mut outcome = Ok(());
     for TokenSecret { namespace, name, resource_version, key } in list(client).await? {
         if key == signing {
             continue;
@@ -58,10 +60,11 @@ pub async fn renew(client: &Client, signing: &str) -> Result<()> {
                 tracing::warn!("the Secret {namespace}/{name} keeps a token that has ended; create it again: {error}");
             }
             Err(error) if !error.is_not_found() => {
-                return Err(error).with_context(|| format!("cannot write the Secret {namespace}/{name}"));
+                outcome =
+                    outcome.and(Err(error).with_context(|| format!("cannot write the Secret {namespace}/{name}")));
             }
             _ => {}
         }
     }
-    Ok(())
+    outcome
 }

@@ -15,7 +15,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use x509_parser::prelude::{X509Certificate, X509Version, parse_x509_certificate};
 
-use super::authority::{Authority, LeafSpec};
+use super::authority::{Authority, LeafSpec, validity};
 use super::issuing::certificate_pem;
 
 /// Most certificates from the CA to its root.
@@ -39,6 +39,11 @@ impl CustomCa {
     /// The subject of its certificate.
     pub fn subject(&self) -> &str {
         &self.0.name
+    }
+
+    /// When its certificate or that of an issuer ends.
+    pub fn expires(&self) -> SystemTime {
+        self.0.chain().filter_map(validity).map(|period| period.end).min().unwrap_or(SystemTime::UNIX_EPOCH)
     }
 
     /// One file for [`CustomCa::parse`]. It is a secret.

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -35,7 +35,13 @@ const CONCURRENT_WRITES: usize = 8;
 pub async fn run(context: &ServerContext) -> Infallible {
     let mut known = context.records.known.subscribe();
     let clock = Arc::new(ClockFile::open(context.options.data_dir.clock(), || context.keys().signers.issued()));
+    let mut warned: Option<Instant> = None;
     loop {
+        if warned.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
+            warn_of_the_end(&context.keys());
+            warned = Some(Instant::now());
+        }
+
         known.mark_unchanged();
         match step(context, &clock).await {
             Ok(true) => tokio::time::sleep(POLL_INTERVAL).await,
@@ -45,6 +51,14 @@ pub async fn run(context: &ServerContext) -> Infallible {
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
         }
+    }
+}
+
+fn warn_of_the_end(keys: &ClusterKeys) {
+    let end = keys.signers.first_end();
+    if keys.signers.cluster.is_custom() && end < SystemTime::now() + WARN_BEFORE {
+        let end = timestamp::format(end);
+        tracing::warn!("your CA or an issuer of it ends at {end}: run `kelson server rotate ca --ca-cert FILE`");
     }
 }
 
@@ -63,12 +77,6 @@ async fn step(context: &ServerContext, clock: &Arc<ClockFile>) -> Result<bool> {
     let records = &context.records;
     let StoredKeys { keys, revision } = records.keys().await?;
     let Some(status) = rotation_status(context, &keys).await? else {
-        let end = keys.signers.first_end();
-        if keys.signers.cluster.is_custom() && end < time.latest() + WARN_BEFORE {
-            let end = timestamp::format(end);
-            tracing::warn!("your CA or an issuer of it ends at {end}: run `kelson server rotate ca --ca-cert FILE`");
-        }
-
         let is_due = is_due(&keys, time);
         if is_due {
             tracing::warn!("the generated CAs end within a year, and are rotated now");

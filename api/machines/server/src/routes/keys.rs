@@ -18,7 +18,7 @@ pub async fn status(context: &ServerContext) -> Result<KeyStatus> {
 /// Stores the first step of a change. A rotation that is under way is not begun again.
 pub async fn change(context: &ServerContext, user: &str, change: KeyChange) -> Result<(), Refusal> {
     let StoredKeys { keys, revision } = context.records.keys().await?;
-    require_this_release(context).await?;
+    require_this_release(context, &change).await?;
 
     let (what, next) = match change {
         KeyChange::RotateServiceAccountKey if keys.rotates_account_key() => return Ok(()),
@@ -59,12 +59,14 @@ fn rotate_ca(keys: &ClusterKeys, custom: Option<String>) -> Result<Option<Cluste
 }
 
 /// A server that cannot read the next keys would go on with the present ones.
-async fn require_this_release(context: &ServerContext) -> Result<(), Refusal> {
+async fn require_this_release(context: &ServerContext, change: &KeyChange) -> Result<(), Refusal> {
     let reports = context.records.reports().await?;
     for member in context.node.members() {
         let why = match reports.get(&member.id) {
             Some(report) if report.keys_format >= KEYS_FORMAT => continue,
             Some(_) => "is of an earlier release: finish the upgrade first",
+            // It reads the keys before it serves, and an emergency cannot wait for it.
+            None if matches!(change, KeyChange::RevokeServiceAccountKeys) => continue,
             None => "has not finished its first start: wait for it, or remove it",
         };
         return Err(Refusal::conflict(format!("the server {} {why}", member_name(&member))));

@@ -18,7 +18,7 @@ use crate::protocol::{ClusterStatus, RotationStatus, ServerStatus};
 use crate::records::StoredKeys;
 
 /// Time in which a server or the store must answer for the list.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The servers. The list is also there without a quorum, when it is needed most.
 pub async fn cluster(context: &ServerContext) -> ClusterStatus {

@@ -49,7 +49,9 @@ def partition(machine: Machine) -> Hit:
 
 
 def crash_of_a_server(cluster: Cluster, chance: random.Random) -> Hit:
-    return crash(cluster, [chance.choice(restartable(cluster.servers))])
+    """Hits the leader if that may be restarted."""
+    other = chance.choice(restartable(cluster.servers))
+    return crash(cluster, restartable([cluster.leader()]) or [other])
 
 
 def crash_of_two_servers(cluster: Cluster, _: random.Random) -> Hit:

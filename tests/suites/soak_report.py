@@ -1,32 +1,37 @@
 #!/usr/bin/env python3
 """Judges and plots the samples of a soak: soak_report.py FOLDER.
 
-The first third of the run is the warm-up. A series is flat if its median in the last third exceeds that of the middle
-third by at most 10 % and the allowance of its measure. Two things change the level without a leak:
+The first third of the run is the warm-up. A series is flat if its level in the last third exceeds that of the middle
+third by at most the allowance of its measure, and for memory by a further 10 %. So an hour finds leaks from three times
+that much per hour. The level is the median, or for counts the lower quartile, which pods that just end do not raise.
 
-- The leader runs the controllers. So samples are compared within each role that a server had in both thirds.
+- The leader runs the controllers, so samples are compared within each role. For a role that a server has only in the
+  last third, the base is the earlier peak of that server or that role. That is also the base for the last five minutes.
 - A restarted process begins small. So on machines that faults restart, the peak of the middle third is the base, except
   for the disk. A leak of memory or files shows on the server and the worker that are never restarted.
 """
 
 import csv
+import itertools
 import statistics
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 NEVER_RESTARTED = ("server-1", "worker-1")
-MAX_GROWTH = 0.10
+MACHINES = ("server-1", "server-2", "server-3", "worker-1", "worker-2")
+MAX_MEMORY_GROWTH = 0.10
+END_SECONDS = 300
 DISK = "disk, MiB"
-# The programs are kubelet, kube-proxy and containerd. The store frees its log in steps of 16 MiB.
+# The programs are kubelet, kube-proxy and containerd. The store frees files of 16 and 4 MiB.
 ALLOWANCES = {
-    "memory of Kelson, MiB": 4,
-    "memory of the programs, MiB": 8,
-    "open files of Kelson": 5,
-    "open files of the programs": 10,
-    "processes": 4,
-    DISK: 16,
+    "memory of Kelson, MiB": 1,
+    "memory of the programs, MiB": 1,
+    "open files of Kelson": 8,
+    "open files of the programs": 8,
+    "processes": 3,
+    DISK: 20,
 }
 # Samples that a role needs in each third.
 MIN_SAMPLES = 12
@@ -51,14 +56,15 @@ class Verdict(NamedTuple):
 
     @property
     def limit(self) -> float:
-        return self.base * (1 + MAX_GROWTH) + ALLOWANCES[self.measure]
+        share = MAX_MEMORY_GROWTH if self.measure.startswith("memory") else 0
+        return self.base * (1 + share) + ALLOWANCES[self.measure]
 
     @property
     def is_flat(self) -> bool:
         return self.last <= self.limit
 
     def row(self) -> str:
-        numbers = f"{self.base:9.1f}{self.last:9.1f}{self.limit:9.1f}"
+        numbers = f"{self.base:9.1f}{self.last:9.1f}{self.last - self.base:+9.1f}{self.limit:9.1f}"
         return f"{self.measure:30}{self.machine:10}{self.role:8}{numbers}  {'flat' if self.is_flat else 'GROWS'}"
 
 
@@ -73,29 +79,48 @@ def values(series: Sequence[Sample], role: str) -> list[float]:
     return [sample.value for sample in series if role in ("any", sample.role)]
 
 
-def judge(samples: Sequence[Sample]) -> list[Verdict]:
-    third = max(sample.second for sample in samples) / 3
-    verdicts = []
-    for (measure, machine), series in by_series(samples).items():
-        middle = [sample for sample in series if third <= sample.second < 2 * third]
-        last = [sample for sample in series if 2 * third <= sample.second]
-        if not middle or not last:
-            raise ValueError(f"{machine} lacks samples of {measure}")
+def level(measure: str, numbers: Sequence[float]) -> float:
+    return statistics.median(numbers) if measure.endswith("MiB") else sorted(numbers)[len(numbers) // 4]
 
-        roles = [] if measure == DISK else ["leader", "voter"]
-        roles = [role for role in roles if min(len(values(middle, role)), len(values(last, role))) >= MIN_SAMPLES]
-        for role in roles or ["any"]:
-            earlier = values(middle, role)
-            base = statistics.median(earlier) if measure == DISK or machine in NEVER_RESTARTED else max(earlier)
-            verdicts.append(Verdict(measure, machine, role, base, statistics.median(values(last, role))))
-    return verdicts
+
+def judge_series(measure: str, machine: str, samples: Sequence[Sample]) -> Iterator[Verdict]:
+    end = max(sample.second for sample in samples)
+    samples = [sample for sample in samples if sample.measure == measure]
+    earlier = [sample for sample in samples if end / 3 <= sample.second < 2 * end / 3]
+    middle = [sample for sample in earlier if sample.machine == machine]
+    last = [sample for sample in samples if sample.machine == machine and sample.second >= 2 * end / 3]
+    if min(len(middle), len(last)) < MIN_SAMPLES:
+        raise ValueError(f"{machine} has too few samples of {measure}")
+
+    def peak(role: str) -> float:
+        return max(one.value for one in earlier if one.machine == machine or one.role == role == "leader")
+
+    is_steady = measure == DISK or machine in NEVER_RESTARTED
+    roles = [role for role in ("leader", "voter") if measure != DISK and len(values(last, role)) >= MIN_SAMPLES]
+    for role in roles or ["any"]:
+        before = values(middle, role)
+        base = level(measure, before) if is_steady and len(before) >= MIN_SAMPLES else peak(role)
+        yield Verdict(measure, machine, role, base, level(measure, values(last, role)))
+
+    if machine in NEVER_RESTARTED:
+        final = [sample.value for sample in last if sample.second >= end - END_SECONDS]
+        yield Verdict(measure, machine, "at end", peak(last[-1].role), level(measure, final))
+
+
+def judge(samples: Sequence[Sample]) -> list[Verdict]:
+    """Only a server without a node may lack series: those of the programs."""
+    required = {
+        pair for pair in itertools.product(ALLOWANCES, MACHINES) if "programs" not in pair[0] or "worker" in pair[1]
+    }
+    pairs = sorted(required | by_series(samples).keys())
+    return [verdict for measure, machine in pairs for verdict in judge_series(measure, machine, samples)]
 
 
 def plot(samples: Sequence[Sample]) -> str:
     """Returns an SVG with a panel for each measure. The warm-up is grey."""
     end = max(sample.second for sample in samples)
     series = by_series(samples)
-    colors = dict(zip(sorted({sample.machine for sample in samples}), COLORS, strict=False))
+    colors = dict(zip(MACHINES, COLORS, strict=True))
     legend = " ".join(f'<tspan fill="{color}">{machine}</tspan>' for machine, color in colors.items())
     size = f"{2 * LEFT + WIDTH} {len(ALLOWANCES) * (HEIGHT + GAP) + GAP}"
     parts = [
@@ -130,7 +155,7 @@ def report(folder: Path) -> bool:
     (folder / "soak.svg").write_text(plot(samples))
 
     verdicts = judge(samples)
-    header = f"{'measure':30}{'machine':10}{'role':8}{'base':>9}{'last':>9}{'limit':>9}"
+    header = f"{'measure':30}{'machine':10}{'role':8}{'base':>9}{'last':>9}{'change':>9}{'limit':>9}"
     table = "\n".join([header, *(verdict.row() for verdict in verdicts)])
     (folder / "table.txt").write_text(f"{table}\n")
     print(table, flush=True)

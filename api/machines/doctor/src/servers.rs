@@ -123,11 +123,12 @@ fn certificates(servers: &[Server], now: SystemTime) -> Option<Finding> {
 
 fn authority(status: &ClusterStatus, now: SystemTime) -> Finding {
     let left = timestamp::parse(status.ca_expires()).and_then(|end| end.duration_since(now).ok());
-    let remedy = "run `kelson server rotate ca`";
+    let remedy = "run `kelson server rotate ca`, with --ca-cert for a CA of your own";
     match left {
         Some(left) => Finding::ok("CA", format!("expires in {}", rounded(left))).warn_if(left < CA_NOTICE, remedy),
         None => {
-            let remedy = "if the clock is right, stop each server and run `kelson server repair-certificates`";
+            let remedy = "if the clock is right, stop each server and run `kelson server repair-certificates`; if only \
+                          an issuer of your own CA has expired, run `kelson server rotate ca --ca-cert` instead";
             Finding::failed("CA", "has expired", remedy)
         }
     }

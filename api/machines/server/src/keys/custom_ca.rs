@@ -130,14 +130,15 @@ fn order<'a>(mut rest: Vec<X509Certificate<'a>>, key: &KeyPair, now: SystemTime)
     let mut chain = Vec::new();
     loop {
         check(&current, now)?;
-        let issuer = current.issuer().clone();
-        let is_root = issuer.as_raw() == current.subject().as_raw();
+        let issuer = current.issuer().to_string();
+        let wanted = current.issuer().as_raw().to_vec();
+        let is_root = wanted == current.subject().as_raw();
         chain.push(current);
         if is_root {
             break;
         }
 
-        let found = rest.iter().position(|certificate| certificate.subject().as_raw() == issuer.as_raw());
+        let found = rest.iter().position(|certificate| certificate.subject().as_raw() == wanted);
         let missing = || format!("the certificate of the issuer \"{issuer}\" is missing: append it to --ca-cert");
         current = rest.remove(found.with_context(missing)?);
     }

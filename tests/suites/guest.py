@@ -49,7 +49,7 @@ def section(heading: str) -> str:
 def as_administrator(text: str, folder: str = "~") -> str:
     """Returns a script that runs the commands of a tutorial as a user with sudo."""
     script = f"cd {folder}; export KUBECONFIG=~/kelson.kubeconfig\n{blocks(text, 'sh')}"
-    return f"timeout {WAIT_SECONDS - 30} runuser -u admin -- bash -euo pipefail -c {shlex.quote(script)}"
+    return f"runuser -u admin -- bash -euo pipefail -c {shlex.quote(script)}"
 
 
 class Server(Guest):
@@ -74,6 +74,8 @@ class Server(Guest):
         self.follow(section("Run a pod with a volume"))
         self.connect()
         self.until_served("hello\n")
+        # Later starts must find the images in containerd, like pulled ones.
+        self.run("rm /etc/kelson/server.yaml")
 
     def connect(self) -> None:
         """Sets up a kubectl on the host, where it is much cheaper, with the credentials from the installation."""

@@ -18,7 +18,7 @@ from control_plane import poll
 API_PORTS = {"10.0.2.15": 6443, "10.0.2.16": 7443}
 NETWORK_FILE = "/etc/systemd/network/eth0.network"
 # The limit of each wait. Emulation is 10 to 20 times slower than the host, which can be busy, too.
-WAIT_SECONDS = 900
+WAIT_SECONDS = 1200
 
 SYSTEM = ["linux-image-cloud-amd64", "tiny-initramfs", "systemd-sysv", "systemd-resolved", "udev", "dbus", "procps"]
 # apt cannot download in the guest.
@@ -119,12 +119,13 @@ class Guest:
     def power_on(self, snapshot: str | None = None) -> None:
         """Boots, or continues from a snapshot."""
         kernel = "root=/dev/vda rw console=ttyS0 quiet net.ifnames=0 mitigations=off init_on_alloc=0 cryptomgr.notests"
-        # A busy host makes the timers look broken.
-        kernel += " no_timer_check tsc=reliable nowatchdog"
-        kernel += " systemd.debug_shell=ttyS2"
+        # Code at fixed addresses is translated only once.
+        kernel += " norandmaps nokaslr tsc=reliable nowatchdog systemd.debug_shell=ttyS2"
         forwards = ",".join(f"hostfwd=tcp:127.0.0.1:{port}-{address}:6443" for address, port in API_PORTS.items())
         # One CPU needs no emulation of atomic instructions, and this model none of AVX.
         command = ["qemu-system-x86_64", "-accel", "tcg,tb-size=1024", "-cpu", "Westmere", "-smp", "1", "-m", "2560"]
+        # An instruction takes 1 ns of the guest's time, so its timeouts do not depend on the speed of the host.
+        command += ["-icount", "shift=0"]
         command += ["-nodefaults", "-display", "none", "-no-reboot", "-device", "virtio-rng-pci"]
         command += ["-kernel", "kernel", "-initrd", "initrd", "-append", kernel]
         command += ["-drive", "file=disk.qcow2,if=virtio", "-drive", "file=media.raw,if=virtio,format=raw,readonly=on"]

@@ -262,6 +262,11 @@ workers: build peers ## workers of `kelson server` on routed networks and behind
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns
 	@tests/suites/workers.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/workers" --kubectl "$(KUBECTL)"
 
+.PHONY: lifecycle
+lifecycle: build peers ## shutdown, power cut, new address and removal of machines with real containers, as root
+	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
+	@tests/suites/lifecycle.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/lifecycle" --kubectl "$(KUBECTL)" $(ARGS)
+
 .PHONY: ipv6
 ipv6: build peers ## a server and a worker with only IPv6, or with ARGS="--families IPv6,IPv4 --upstream", as root
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns \

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::BoxFuture;
+use kelson_common::file::update_private;
 use kelson_common::tasks::Tasks;
 use kelson_wire::kube::Kubeconfig;
 use tokio::net::TcpListener;
@@ -19,6 +20,8 @@ use crate::discovery::{ClusterInfo, SERVER_NAME};
 use crate::features::{NodeFeatures, PodNetwork};
 use crate::files::{self, NodeLayout, NodeSettings};
 use crate::follower::Follower;
+use crate::lifecycle::places::Places;
+use crate::lifecycle::{power_cut, shutdown};
 use crate::machine::NodeMachine;
 use crate::membership::{self, Enrolment, Membership};
 use crate::overrides::ProgramOverrides;
@@ -142,6 +145,15 @@ impl RealNode {
                 }
             }
             layout.write_proxy_token(&proxy_token)?;
+            let places = Places::of(&layout.folder);
+            // A temporary node leaves nothing outside of its folder.
+            if self.ends_containers {
+                places.resume()?
+            } else {
+                places.adopt()?
+            }
+            power_cut::recover(layout)?;
+            certificates.recover()?;
             let follower = follower.map(|(follower, listener)| {
                 start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
                 follower
@@ -149,6 +161,9 @@ impl RealNode {
             let ended =
                 stop.run_until_cancelled(self.serve(&overrides, follower, &mut tasks, ready)).await.unwrap_or(Ok(()));
             let stopped = tasks.session.stop().await.map_err(Into::into);
+            if stop.is_cancelled() && shutdown::has_begun().await {
+                shutdown::stop_node(layout, &self.machine.name).await;
+            }
             let cleaned = if self.ends_containers { leave::clean(&self.programs, layout).await } else { Ok(()) };
             let rest = tasks.runtime.stop().await.and(tasks.balancer.stop().await);
             ended.and(stopped).and(cleaned).and(rest.map_err(Into::into))
@@ -289,7 +304,8 @@ impl RealNode {
         if let Some(endpoint) = &programs.endpoint {
             return external::attach(endpoint, layout, network).await;
         }
-        layout.write("containerd.toml", &files::containerd(layout, &self.machine, &programs.network, network))?;
+        let config = files::containerd(layout, &self.machine, &programs.network, network);
+        layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,
@@ -301,7 +317,7 @@ impl RealNode {
         let runtime = ContainerRuntime::new(&self.programs, &self.layout);
         runtime.started().await?;
         let packed = self.layout.folder.join("pause.tar");
-        std::fs::write(&packed, image::pause()?)?;
+        update_private(&packed, image::pause()?)?;
         runtime.import(&packed).await?;
         for archive in &self.images {
             runtime.import(archive).await.with_context(|| archive.display().to_string())?;
@@ -315,6 +331,16 @@ impl RealNode {
             runtime.import(&packed).await?;
             std::fs::remove_file(packed)?;
         }
+        if self.is_permanent() {
+            let images = std::fs::File::open(self.layout.folder.join("containerd"))?;
+            tokio::task::spawn_blocking(move || rustix::fs::syncfs(images)).await??;
+        }
         Ok(())
+    }
+
+    /// Whether the node's images must outlast a power cut. The nodes of tests and of `kelson dev` do not manage their
+    /// disk, and do not wait for it.
+    fn is_permanent(&self) -> bool {
+        self.settings.frees_disk
     }
 }

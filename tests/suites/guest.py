@@ -183,12 +183,15 @@ def the_last_release_runs_a_pod(server: Server) -> None:
 
 
 def an_upgrade_keeps_the_volume(server: Server) -> None:
+    process = server.run("pgrep --oldest httpd")
     # Builds between two releases have the version of the earlier one.
     server.run("mount -r /dev/vdb /media; apt install -y --reinstall /media/current/*.deb; umount /media")
     server.run("""while systemctl list-jobs | grep kelson || ! pgrep -x kubelet; do sleep 5; done
         test /proc/$(systemctl show --value -p MainPID kelson-server)/exe -ef /usr/bin/kelson
         test /proc/$(pgrep -x kubelet)/exe -ef /usr/lib/kelson/bin/kubelet""")
     server.until_served("hello\n")
+    assert server.run("pgrep --oldest httpd") == process
+    server.check_standard_places()
 
 
 def the_upgraded_machine_reboots(server: Server) -> None:

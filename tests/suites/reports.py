@@ -9,7 +9,6 @@ import contextlib
 import os
 import re
 import shutil
-import socket
 import sys
 import time
 import traceback
@@ -58,6 +57,7 @@ def a_worker_gets_another_address(cluster: Cluster) -> None:
     """k3s-io/k3s#2827: a running worker does not report its new address."""
     worker = cluster.worker
     set_address(worker, f"{NETWORKS['east']}.200")
+    # The remedy of the manual: only a start looks for another address.
     cluster.services[worker].stop()
     cluster.start(worker)
     cluster.kubectl.until(worker.address, "get", "node", "worker", "--output=jsonpath={.status.addresses}")
@@ -71,7 +71,7 @@ def addresses_of_pods_leak(cluster: Cluster) -> None:
     prefix = cluster.kubectl.get("node", "worker")["spec"]["podCIDR"].removesuffix(".0/24")
     # A power cut leaves such a file if containerd has not yet recorded the sandbox.
     worker.run("sh", "-ec", f"cd {reservations}; touch $(seq -f {prefix}.%g 2 254)")
-    cluster.cut_power(worker)
+    worker = cluster.worker = cluster.boot("worker", worker.address)
 
     cluster.start(worker)
     cluster.until_healthy()
@@ -82,12 +82,13 @@ def addresses_of_pods_leak(cluster: Cluster) -> None:
 
 def certificates_are_empty(cluster: Cluster) -> None:
     """k3s-io/k3s#14220: an empty file of certificates keeps the server from starting."""
+    cluster.server = cluster.boot("server", cluster.server.address)
+    cluster.worker = cluster.boot("worker", cluster.worker.address)
     issued = {
         cluster.server: f"{SERVER}/pki {SERVER}/admin.kubeconfig {SERVER}/node/config/certificates",
         cluster.worker: f"{NODE}/config/certificates {NODE}/config/ca.crt {NODE}/config/*.kubeconfig",
     }
     for machine, files in issued.items():
-        cluster.cut_power(machine)
         machine.run("sh", "-ec", f"find {files} -type f -exec truncate --size=0 {{}} +")
 
     for machine in cluster.machines:
@@ -137,7 +138,7 @@ def no_name_server(cluster: Cluster) -> None:
 def the_data_moves_to_another_disk(cluster: Cluster) -> None:
     """k3s-io/k3s#1258: a server does not start from a copy of its directory, whose files name the earlier path."""
     server = cluster.server
-    cluster.cut_power(server)
+    server.run(cluster.kelson, "node", "stop", cluster.programs)
     server.run("sh", "-ec", f"mount --mkdir -t tmpfs disk /var/lib/disk; mv {SERVER} /var/lib/disk")
     cluster.start(server, "--data-dir=/var/lib/disk/server").wait_until_ready()
     cluster.in_pod(cluster.worker, "true")
@@ -187,7 +188,6 @@ def run(options: argparse.Namespace, stack: contextlib.ExitStack) -> bool:
     outside = ["busybox", "httpd", "-f", "-p", f"{ROUTER}:{PORT}", "-h", options.results]
     stack.enter_context(running(outside, options.results / "outside.log"))
     machines = stack.enter_context(contextlib.ExitStack())
-    links = socket.if_nameindex()
     cluster = None
     outcomes = []
     for step in (step for step in STEPS if re.search(options.only, step.__name__)):
@@ -202,11 +202,10 @@ def run(options: argparse.Namespace, stack: contextlib.ExitStack) -> bool:
             print(f"ok {time.monotonic() - began:4.0f} s", flush=True)
         except Exception:
             print(f"FAILED\n{traceback.format_exc()}", flush=True)
+            if cluster:
+                cluster.save_logs(step.__name__)
             machines.close()
             cluster = None
-            for log in list(options.results.glob("*/*.log")):
-                log.rename(options.results / f"{step.__name__}-{log.parent.name}-{log.name}")
-            poll(lambda: socket.if_nameindex() == links, "the end of the links")
         outcomes.append(cluster is not None)
     print(f"{sum(outcomes)} of {len(outcomes)} passed; the logs are in {options.results}")
     return bool(outcomes) and all(outcomes)

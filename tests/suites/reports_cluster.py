@@ -21,19 +21,6 @@ IMAGE = "kelson.test/busybox:1"
 ROUTER = f"{NETWORKS['east']}.1"
 PORT = 8080
 HOST_PORT = 8081
-# The oldest `sleep` keeps the machine. The second round gets what has started during the first.
-POWER_CUT = r"""
-keeper=$(pgrep --oldest --exact sleep)
-for _ in 1 2; do
-  for process in $(ps -eo pid=); do
-    case $process in 1 | $keeper | $$) ;; *) kill -KILL $process || true ;; esac
-  done
-done
-findmnt -rno TARGET | grep -E '^/(run|var/lib)/(.*/)?(pods|containerd)/' | sort -r | xargs -r umount --lazy
-find /run -mindepth 1 -maxdepth 1 -type d -exec rm -r --one-file-system {} +
-for link in kelson0 kelson-vxlan; do ip link delete $link; done
-nft flush ruleset
-"""
 
 
 def workload(node: str) -> list[dict[str, Any]]:
@@ -68,10 +55,15 @@ class Cluster:
     def __init__(self, options: argparse.Namespace, lab: Lab, stack: contextlib.ExitStack) -> None:
         self.kelson = options.kelson
         self.scratch = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        lab.stack = stack
-        self.server = lab.machine("server", "east")
-        self.worker = lab.machine("worker", "east")
-        self.machines = [self.server, self.worker]
+        self.lab = lab
+        self.power: dict[str, contextlib.ExitStack] = {}
+        for name in ("server", "worker"):
+            subprocess.run(["mount", "--mkdir", "-t", "tmpfs", name, self.scratch / name], check=True)
+            stack.callback(subprocess.run, ["umount", self.scratch / name], check=True)
+        for name in ("server", "worker"):
+            self.power[name] = stack.enter_context(contextlib.ExitStack())
+        self.server = self.boot("server", f"{NETWORKS['east']}.11")
+        self.worker = self.boot("worker", f"{NETWORKS['east']}.12")
         self.url = f"https://{self.server.address}:6443"
         self.kubectl = Kubectl(options.kubectl, self.scratch / "kubeconfig", self.url)
         self.services: dict[Machine, Service] = {}
@@ -83,6 +75,21 @@ class Cluster:
         settings.write_text("evictionPressureTransitionPeriod: 10s\n")
         self.programs = f"--program-dir={options.programs}"
         self.flags = [self.programs, f"--image={image}", f"--kubelet-config={settings}"]
+
+    @property
+    def machines(self) -> list[Machine]:
+        return [self.server, self.worker]
+
+    def boot(self, name: str, address: str) -> Machine:
+        """Cuts the power of a machine, if it runs, and boots it without starting Kelson."""
+        self.power[name].close()
+        return self.power[name].enter_context(self.lab.booted(name, "east", address, self.scratch / name))
+
+    def save_logs(self, prefix: str) -> None:
+        for machine in self.machines:
+            for folder in (f"{SERVER}/node", NODE):
+                for log in machine.path(folder).glob("log/*.log"):
+                    shutil.copy(log, self.lab.logs / f"{prefix}-{machine.name}-{log.name}")
 
     def install(self) -> None:
         """Starts the cluster for the first time. Each volume gets a page with the name of its node."""
@@ -106,10 +113,6 @@ class Cluster:
         for machine in self.machines:
             self.services[machine].stop()
             self.start(machine, environment=environment).wait_until_ready()
-
-    def cut_power(self, machine: Machine) -> None:
-        machine.run("sh", "-ec", POWER_CUT)
-        self.services[machine].process.wait(SETTLE_SECONDS)
 
     def in_pod(self, machine: Machine, script: str) -> str:
         """Repeats a script in the pod of a machine until it succeeds, and returns its output."""

@@ -18,6 +18,7 @@ use crate::daemon::{Daemon, last_error};
 use crate::discovery::ClusterInfo;
 use crate::features::PodNetwork;
 use crate::files::{self, NodeLayout, NodeSettings};
+use crate::lifecycle::places::Places;
 use crate::machine::NodeMachine;
 use crate::objects::{EXTERNAL_ADDRESS, NodeView, REAL_LABEL, VOLUME_DIR, VXLAN_PORT};
 use crate::overrides::ProgramOverrides;
@@ -114,7 +115,11 @@ impl Session<'_> {
         self.write_kubeconfig("bootstrap", &first_user)?;
         self.write_kubeconfig("kube-proxy", &json!({"tokenFile": layout.proxy_token()}))?;
         layout.write("ca.crt", &String::from_utf8_lossy(&self.bootstrap.certificate_authority))?;
-        layout.write("kubelet.json", &files::kubelet(layout, self.machine, &self.settings).to_string())?;
+        let mut kubelet = files::kubelet(layout, self.machine, &self.settings);
+        if let unset @ Value::Null = &mut kubelet["resolvConf"] {
+            *unset = network::resolver::resolver_file(layout, self.machine.address)?.to_string_lossy().into();
+        }
+        layout.write("kubelet.json", &kubelet.to_string())?;
         let mut proxy = files::kube_proxy(layout, self.machine, self.settings.features.network);
         for (field, value) in &self.overrides.kube_proxy {
             // A user's field of `conntrack` must leave the others, whose defaults change the machine's kernel.
@@ -214,7 +219,7 @@ impl Session<'_> {
             ("bootstrap-kubeconfig", path(&self.layout.config("bootstrap.kubeconfig"))),
             ("kubeconfig", path(&self.layout.kubelet_credentials())),
             ("cert-dir", path(&self.layout.config("certificates"))),
-            ("root-dir", path(&self.layout.folder.join("kubelet"))),
+            ("root-dir", path(Places::of(&self.layout.folder).kubelet.path())),
             ("hostname-override", self.machine.name.clone()),
             ("node-ip", format!("{}{second_address}", self.machine.address)),
             ("node-labels", labels.join(",")),

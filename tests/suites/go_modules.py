@@ -63,6 +63,9 @@ class Workspace:
 
     def download(self, modules: Sequence[str]) -> dict[str, Any]:
         """Returns Go's description of each module, by its path. A module is given as PATH or PATH@VERSION."""
+        if not modules:
+            # Go would take all modules.
+            return {}
         text = self.go("mod", "download", "-json", *modules)
         return {module["Path"]: module for module in json.loads("[" + text.replace("}\n{", "},{") + "]")}
 

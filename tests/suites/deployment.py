@@ -23,7 +23,7 @@ from ssh_machines import DEBIAN, SshAccess
 from web_application import Kubectl
 
 # A shell would change this name of a file.
-AUDIT_LOG = "/var/log/it's $HOME `id` \"%s\" \\n.log"
+AUDIT_LOG = '/var/log/it\'s $HOME `id` "%s" \\n.log'
 
 
 class Site:

@@ -54,7 +54,8 @@ class Upgrader:
         self.gated.write_text(f'{self.access.config.read_text()}Match exec "{wait}"\n')
         self.command = [cluster.options.kelson, "server", "upgrade", pack(cluster.options.kelson, cluster.scratch)]
         self.command += [f"--restart-command={RESTART}", "--ssh-user=root"]
-        self.command.append(f"--kubeconfig={cluster.leader().path(f'{SERVER}/admin.kubeconfig')}")
+        self.api_server = cluster.leader()
+        self.command.append(f"--kubeconfig={self.api_server.path(f'{SERVER}/admin.kubeconfig')}")
         self.restarted: list[Machine] = []
         self.starts_services = True
 
@@ -94,8 +95,8 @@ class Upgrader:
 
         poll(has_ended, "the end of the upgrade", UPGRADE_SECONDS)
         output = self.log.read_text()
-        with self.log.with_stem("upgrades").open("a") as log:
-            log.write(f"{output}\n")
+        with self.log.with_stem("upgrades").open("a") as history:
+            history.write(f"{output}\n")
         assert self.process.returncode == status and not self.gate.exists(), output
         return output
 
@@ -122,13 +123,13 @@ def checks_change_nothing(upgrader: Upgrader) -> None:
 
 def no_server_restarts_while_another_is_away(upgrader: Upgrader) -> None:
     cluster = upgrader.cluster
-    lost = []
+    lost: list[Machine] = []
 
     def stop_another() -> None:
         assert "another upgrade" in upgrader.refusal()
         begun = upgrader.log.read_text()
         lost.extend(server for server in cluster.servers if f"{server.name}: preparing" not in begun)
-        lost[:] = [server for server in lost if str(server.path("/")) not in upgrader.command[-1]]
+        lost.remove(upgrader.api_server)
         assert cluster.services[lost[-1].name].stop() == 0
 
     output = upgrader.run(1, "--ready-timeout=15s", at="preparing", accident=stop_another)

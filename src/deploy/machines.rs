@@ -9,7 +9,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use futures_util::future::join_all;
@@ -23,7 +23,7 @@ use kelson_server::ClusterStatus;
 use kelson_wire::kube::{ApplyOptions, Gvr, Https, Kubeconfig};
 use serde_json::{Value, json};
 
-use super::placement::{Invitation, MachineFlags, Placement, place};
+use super::placement::{Invitation, MachineFlags, Placement, place, ranges};
 use crate::output;
 use crate::progress::during;
 use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, is_ready, retry};
@@ -31,12 +31,17 @@ use crate::remote::machine::{ClusterLock, check_distinct};
 use crate::remote::packages::Packages;
 use crate::remote::{CONCURRENCY, step};
 
+const KUBECONFIG_FILE: &str = "admin.kubeconfig";
+/// Has the ID of the cluster to which the kubeconfig leads.
+const ID_FILE: &str = "cluster-id";
 const MANAGER: &str = "kelson-deploy";
 
 struct Deployment<'a> {
     all: &'a [Placement],
     /// The master that invites the other machines. It founds the cluster if there is none.
     seed: &'a Placement,
+    cluster_id: String,
+    ranges: String,
     lock: ClusterLock,
     api: ClusterApi,
     kubeconfig: PathBuf,
@@ -60,23 +65,49 @@ pub async fn run(model: &Description, config: &Value, flags: &MachineFlags, fold
     let seed = members.min_by_key(|one| (one.is_new(), one.needs_repair()));
     let seed = seed.or(all.first().filter(|_| all.iter().all(Placement::is_new)));
     let seed = seed.context("no master has the cluster's data: restore a backup, or `kelson uninstall` on all")?;
+    let cluster_id = cluster_id(&all, seed, folder)?;
     print_plan(&all);
     if is_dry {
         return Ok(());
     }
 
     std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let kubeconfig = folder.join("admin.kubeconfig");
+    replace_private(&folder.join(ID_FILE), &cluster_id).with_context(|| folder.display().to_string())?;
+    let kubeconfig = folder.join(KUBECONFIG_FILE);
     let file = kubeconfig.clone();
     let api = ClusterApi::new(
         MANAGER,
         Box::new(move || Ok(Arc::new(Https::new(&Kubeconfig::load(&file)?).map_err(anyhow::Error::from_boxed)?))),
     );
-    let deployment = Deployment { all: &all, seed, lock, api, kubeconfig, limit: flags.ready_timeout };
+    let deployment = Deployment {
+        all: &all,
+        seed,
+        cluster_id,
+        ranges: ranges(model),
+        lock,
+        api,
+        kubeconfig,
+        limit: flags.ready_timeout,
+    };
     let ended = deployment.execute().await;
     ended.map_err(|error| anyhow!("{error:#}\nthe deployment has stopped; the same command continues it"))?;
     println!("{} is ready; reach it with: export KUBECONFIG={}", model.dns_prefix, quote_path(&deployment.kubeconfig));
     Ok(())
+}
+
+/// The ID that the machines share, or a new one. It separates clusters that were made from the same model.
+fn cluster_id(all: &[Placement], seed: &Placement, folder: &Path) -> Result<String> {
+    let new = || format!("{}-{}", seed.facts.boot_id, UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos());
+    let id = seed.facts.cluster.clone().unwrap_or_else(new);
+    for one in all {
+        let is_same = one.facts.cluster.as_ref().is_none_or(|own| *own == id);
+        ensure!(is_same, "{} and {} are of different clusters: check the addresses", seed.host, one.host);
+    }
+
+    let is_known = std::fs::read_to_string(folder.join(ID_FILE)).is_ok_and(|known| known == id);
+    let file = folder.join(KUBECONFIG_FILE);
+    ensure!(is_known || !file.exists(), "{} leads to another cluster: move it, or use --data-dir", file.display());
+    Ok(id)
 }
 
 fn print_plan(all: &[Placement]) {
@@ -140,7 +171,7 @@ impl Deployment<'_> {
         let install = async {
             if !one.has_settings() || (machine.is_server && !one.facts.is_member) {
                 let files = one.files(self.invite(one).await?.as_ref());
-                let mut words = vec!["configure", &one.owner];
+                let mut words = vec!["configure", &one.owner, &self.cluster_id, &self.ranges];
                 words.extend(files.iter().flat_map(|(file, text)| [*file, text]));
                 machine.call(&words).await?;
             }

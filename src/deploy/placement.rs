@@ -62,6 +62,11 @@ pub struct Placement {
     pub missing: Vec<Package>,
 }
 
+/// The address ranges, as the machines record them.
+pub fn ranges(model: &Description) -> String {
+    format!("clusterSubnet {} and serviceCidr {}", model.network.pod_cidr, model.network.service_cidr)
+}
+
 /// The masters, and then the agents.
 pub fn place(model: &Description, server_config: &Value, flags: &MachineFlags) -> Result<Vec<Placement>> {
     let region = model.location.clone().unwrap_or_else(|| kelson_nodesim::Config::default().region);
@@ -124,11 +129,15 @@ impl Placement {
 
         let Some(file) = &self.facts.occupied_by else {
             self.facts.settings = None;
+            self.facts.cluster = None;
             return self.check_ranges(model);
         };
         let remedy = "take another machine, or clear it with `kelson uninstall`";
         let owner = self.facts.owner.as_ref().with_context(|| format!("it has {file} of another cluster: {remedy}"))?;
         ensure!(*owner == self.owner, "it is {owner}: keep the order of the machines, {remedy}");
+        if let Some(fixed) = self.facts.ranges.as_ref().filter(|_| !self.is_new()) {
+            ensure!(*fixed == ranges(model), "the address ranges of a cluster cannot change: keep {fixed}");
+        }
         ensure!(
             self.is_new() || self.missing.is_empty(),
             "it runs other packages: give those, or install these with `kelson server upgrade` first"

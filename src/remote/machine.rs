@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use kelson_common::shell_words::quote;
+use kelson_objects::json_object;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::packages::{Package, PackageFormat, PackageKind, Packages, Release};
@@ -15,6 +16,12 @@ const OPERATIONS: &str = include_str!("machine.sh");
 /// A unit that systemd has started again so often is not waited for.
 const MAX_RESTARTS: u32 = 3;
 const RESTARTS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A server's `member.json`.
+#[json_object]
+struct MemberRecord {
+    id: u64,
+}
 
 /// What a machine has.
 #[derive(Default)]
@@ -31,6 +38,8 @@ pub struct MachineFacts {
     pub unit_state: Option<String>,
     /// Whether it has the keys of a server, in the default data directory.
     pub is_member: bool,
+    /// ID of its store member there, in hexadecimal digits.
+    pub member_id: Option<String>,
     /// A file of a server or a node.
     pub occupied_by: Option<String>,
     /// Whether a command has changed the machine, and has not seen it ready since.
@@ -38,6 +47,9 @@ pub struct MachineFacts {
     /// Its place in an API model, and the digest of the settings with which it was last ready.
     pub owner: Option<String>,
     pub settings: Option<String>,
+    /// ID and address ranges of the cluster in which it was deployed.
+    pub cluster: Option<String>,
+    pub ranges: Option<String>,
     /// Digests of the packages with which it was ready.
     digests: Vec<String>,
 }
@@ -50,6 +62,7 @@ impl MachineFacts {
             "aarch64" => "arm64",
             other => other,
         };
+        let record = get("record").and_then(|text| serde_json::from_str::<MemberRecord>(text).ok());
         MachineFacts {
             architecture: architecture.into(),
             boot_id: get("boot").unwrap_or_default().into(),
@@ -60,6 +73,9 @@ impl MachineFacts {
             has_apt: get("apt").is_some(),
             unit_state: get("unit").map(String::from),
             is_member: get("member").is_some(),
+            member_id: record.map(|record| format!("{:x}", record.id())),
+            cluster: get("cluster").map(String::from),
+            ranges: get("ranges").map(String::from),
             occupied_by: get("occupied").map(String::from),
             is_unfinished: get("unfinished").is_some(),
             owner: get("owner").map(String::from),
@@ -137,6 +153,8 @@ impl RemoteMachine {
             }
             if packages.iter().any(|package| package.format == PackageFormat::Debian) {
                 self.call(&["fetch_dependencies"]).await?;
+            } else if !packages.is_empty() {
+                self.call(&["unpack_archives"]).await?;
             }
             Ok(kubelet)
         };

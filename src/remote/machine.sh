@@ -5,9 +5,10 @@ umask 022
 cd /
 export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin DEBIAN_FRONTEND=noninteractive
 # `unfinished` exists from the first change until the machine is ready. `kelson`, `kelson-node` and `settings` have
-# the digests with which it was ready. `owner` is its place in an API model.
+# the digests with which it was ready. `owner`, `cluster` and `ranges` are its place in a deployment.
 state=/var/lib/kelson-install
 staged=$state/staged
+unpacked=/usr/local/.kelson-unpacked
 server_data=/var/lib/kelson/server
 
 fail() {
@@ -45,7 +46,7 @@ exclusively() {
 }
 
 apt_install() {
-  apt-get install -y -q --reinstall --allow-downgrades --no-remove -o DPkg::Lock::Timeout=300 \
+  apt-get install -y -q --reinstall --allow-downgrades --no-remove -o DPkg::Lock::Timeout=30 \
     -o APT::Sandbox::User=root -o Dpkg::Options::=--force-confold "$@"
 }
 
@@ -77,8 +78,9 @@ facts() {
   if command -v apt-get >/dev/null; then echo apt=; fi
   if [ -d /run/systemd/system ]; then echo "unit=$(systemctl is-active "$1")"; fi
   if [ -e "$server_data/server-token" ]; then echo member=; fi
+  if [ -e "$server_data/member.json" ]; then echo "record=$(tr -d '\n' <"$server_data/member.json")"; fi
   occupied
-  for key in unfinished owner settings; do
+  for key in unfinished owner cluster ranges settings; do
     if [ -e "$state/$key" ]; then echo "$key=$(cat "$state/$key")"; fi
   done
   for key in kelson kelson-node; do
@@ -88,7 +90,7 @@ facts() {
 
 discard() {
   exclusively
-  rm -rf "$staged"
+  rm -rf "$staged" "$unpacked"
   rmdir "$state" 2>/dev/null || true
 }
 
@@ -103,7 +105,27 @@ upload() {
     *) tar -xzf "$staged/$1" --strip-components=1 -C "$staged/trial/usr" ;;
   esac || fail "$1 cannot be unpacked: it is damaged, or the disk is full"
   "$staged/trial/usr/$3" --version || fail "$3 of $1 does not run on this machine"
+  # Builds from before this command can have the same version as those with it.
+  if [ "$3" = bin/kelson ] && [ ! -e "$state/unfinished" ] && can_upgrade "$(prefix)"; then
+    can_upgrade "$staged/trial/usr" || fail "it is of an earlier release than the installed one: restore a backup to go back"
+  fi
   rm -r "$staged/trial"
+}
+
+can_upgrade() {
+  "$1/bin/kelson" server upgrade --help >/dev/null 2>&1
+}
+
+# The files are on the disk of their place before the service stops, so neither a full disk nor a power cut cuts one.
+unpack_archives() {
+  exclusively
+  mkdir "$unpacked"
+  for file in "$staged"/*.tar.gz; do
+    tar -xzf "$file" --strip-components=1 --no-same-owner -C "$unpacked" || fail "free some space in /usr/local"
+  done
+  find "$unpacked" -name share -prune -o -type f -print | while read -r file; do
+    dd if=/dev/null of="$file" conv=notrunc,fsync status=none
+  done
 }
 
 fetch_dependencies() {
@@ -116,12 +138,15 @@ fetch_dependencies() {
 }
 
 install_staged() {
-  for file in "$staged"/*; do
-    case $file in
-      *.deb) apt_install "$staged"/*.deb; return ;;
-      *.tar.gz) tar -xzf "$file" --strip-components=1 --no-overwrite-dir --keep-directory-symlink -C /usr/local || return ;;
-    esac
-  done
+  set -- "$staged"/*.deb
+  if [ -e "$1" ]; then
+    apt_install "$@"
+  elif [ -d "$unpacked" ]; then
+    (cd "$unpacked" && find . ! -type d) | while read -r file; do
+      [ -d "/usr/local/${file%/*}" ] || mkdir -p "/usr/local/${file%/*}"
+      mv -f "$unpacked/$file" "/usr/local/$file" || exit
+    done
+  fi
 }
 
 # The unit is stopped first, because a Debian package would restart it while the other one is half installed.
@@ -148,17 +173,21 @@ activate() {
     export KELSON_SERVICE="$unit"
     logged sh -c "$restart"
   fi
-  rm -rf "$staged"
+  rm -rf "$staged" "$unpacked"
 }
 
-# configure OWNER [FILE TEXT]...: writes files of /etc/kelson.
+# configure OWNER CLUSTER RANGES [FILE TEXT]...: writes files of /etc/kelson.
 configure() {
   exclusively
   : >"$state/unfinished"
-  write_private "$state/owner" "$1"
+  for key in owner cluster ranges; do
+    write_private "$state/$key" "$1"
+    shift
+  done
+  # The copy is from the last time that the machine was ready.
+  if [ -s "$state/settings" ] && [ -d /etc/kelson ]; then cp -aT /etc/kelson "$state/previous"; fi
   # The digest no longer describes the files. Its presence still shows that the machine has joined.
   if [ -e "$state/settings" ] && [ -n "$(occupied)" ]; then : >"$state/settings"; else rm -f "$state/settings"; fi
-  shift
   mkdir -p /etc/kelson
   while [ $# -gt 0 ]; do
     write_private "/etc/kelson/$1" "$2"

@@ -22,8 +22,8 @@ from machines import Lab, Machine
 from ssh_machines import DEBIAN, SshAccess
 from web_application import Kubectl
 
-# A shell would change this name of a file.
-AUDIT_LOG = '/var/log/it\'s $HOME `id` "%s" \\n.log'
+# A shell would change this text.
+AUDIENCE = "it's $HOME `id` %s \\n"
 
 
 class Site:
@@ -38,7 +38,7 @@ class Site:
         self.masters = [self.boot("first")]
         self.agent = self.boot("agent")
         self.packages: list[Path] = options.previous or options.packages
-        self.api_flags = {"--audit-log-path": AUDIT_LOG}
+        self.api_flags = {"--api-audiences": AUDIENCE}
         self.labels = {"team": "shop"}
         self.kubeconfig = self.scratch / "self-managed/shop/admin.kubeconfig"
         self.kubectl = Kubectl(options.kubectl, self.kubeconfig, f"https://{self.masters[0].address}:6443")
@@ -111,7 +111,7 @@ def a_master_and_an_agent_are_installed(site: Site) -> None:
     node = site.agent_node()
     assert {"agentpool": "pool", "team": "shop"}.items() <= node["metadata"]["labels"].items()
     assert node["status"]["capacity"]["pods"] == "42"
-    assert json.dumps(f"--audit-log-path={AUDIT_LOG}") in site.masters[0].run("cat", "/etc/kelson/server.yaml")
+    assert json.dumps(f"--api-audiences={AUDIENCE}") in site.masters[0].run("cat", "/etc/kelson/server.yaml")
     site.masters[0].run("systemctl", "is-enabled", "kelson-server")
     site.agent.run("systemctl", "is-enabled", "kelson-node")
     for secret in (site.kubeconfig, site.agent.path("/etc/kelson/node.env")):
@@ -126,6 +126,16 @@ def a_repetition_restarts_nothing(site: Site) -> None:
     site.deploy()
     assert site.agent_node()["metadata"]["labels"].keys() & {"team", "tier"} == {"tier"}
     site.deploy("--set=masterProfile.dnsPrefix=other", fails_with="it is master-0 of shop")
+    site.deploy("--set=orchestratorProfile.kubernetesConfig.clusterSubnet=10.128.0.0/12", fails_with="cannot change")
+    records = {
+        site.agent.path("/var/lib/kelson-install/cluster"): "of different clusters",
+        site.kubeconfig.with_name("cluster-id"): "leads to another cluster",
+    }
+    for record, refusal in records.items():
+        own = record.read_text()
+        record.write_text("another")
+        site.deploy(fails_with=refusal)
+        record.write_text(own)
     assert site.starts() == starts
 
 
@@ -151,6 +161,8 @@ def an_upgrade_stops_at_a_failing_unit_and_continues(site: Site) -> None:
     assert site.starts()[0] == master and not site.agent_node()["spec"].get("unschedulable")
     assert "nothing to upgrade" in site.upgrade(*flags)
     assert f'"v{site.options.to_kubernetes}' in site.kubectl("get", "--raw=/version")
+    if site.options.previous:
+        site.kelson("server", "upgrade", f"--kubeconfig={site.kubeconfig}", *site.options.previous, fails_with="go back")
 
 
 def the_cluster_grows_to_three_masters(site: Site) -> None:

@@ -1,4 +1,4 @@
-"""`kelson server upgrade` through Debian's sshd, with an accident in each run but the last.
+"""`kelson server upgrade` through Debian's sshd, with accidents at which it must stop.
 
 The machines have no systemd: the restart command asks this driver. The package has a link to the build, so that no
 large copy competes with the writers. deployment.py has systemd and the real packages.
@@ -115,6 +115,7 @@ def cordoned(cluster: Cluster) -> set[str]:
 def checks_change_nothing(upgrader: Upgrader) -> None:
     assert "default/forbidden again" in upgrader.refusal()
     assert "is another machine" in upgrader.refusal(f"--host=worker-1={upgrader.machines[0].address}")
+    assert "is another machine" in upgrader.refusal(f"--host=server-3={upgrader.machines[1].address}")
     assert "is no worker" in upgrader.refusal("--skip=server-1")
     assert upgrader.run(0, "--dry-run").count("pending") == len(upgrader.machines)
     assert not any(machine.path("/var/lib/kelson-install").exists() for machine in upgrader.machines)
@@ -176,6 +177,16 @@ def a_cordon_of_the_user_stays(upgrader: Upgrader) -> None:
     upgrader.cluster.kubectl("uncordon", "worker-2")
 
 
+def evicted_pods_are_waited_for(upgrader: Upgrader) -> None:
+    """A taint keeps the web server from its only node."""
+    kubectl = upgrader.cluster.kubectl
+    kubectl("rollout", "status", "deployment/web")
+    kubectl("taint", "node", "worker-1", "away:NoSchedule")
+    next(one for one in upgrader.machines if one.name == "worker-1").run("rm", "/var/lib/kelson-install/kelson")
+    assert "has 0 ready pods, and had 1" in upgrader.run(1, "--ready-timeout=60s")
+    kubectl("taint", "node", "worker-1", "away-")
+
+
 @moves_pods
 def a_cluster_upgrade(cluster: Cluster, _: Writer) -> None:
     bare = [pod for pod in cluster.kubectl.get("pods")["items"] if "ownerReferences" not in pod["metadata"]]
@@ -185,6 +196,7 @@ def a_cluster_upgrade(cluster: Cluster, _: Writer) -> None:
     a_server_that_does_not_return_stops_it(upgrader)
     a_budget_stops_it(upgrader)
     a_cordon_of_the_user_stays(upgrader)
+    evicted_pods_are_waited_for(upgrader)
 
     cluster.kelson = cluster.options.kelson
     for service in cluster.services.values():

@@ -28,11 +28,16 @@ pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result
     Ok(())
 }
 
+/// The pods of a node that have not ended.
+pub async fn pods_on(api: &ClusterApi, node: &str) -> Result<Vec<Pod>> {
+    let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
+    Ok(api.client.list(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?.items)
+}
+
 /// The pods that an eviction would end for good, as `namespace/name`. A mirror pod has its Node as controller.
 pub async fn bare_pods(api: &ClusterApi, node: &str) -> Result<Vec<String>> {
-    let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
-    let pods = api.client.list::<Pod>(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?;
-    let bare = pods.items.iter().map(Pod::metadata).filter(|pod| {
+    let pods = pods_on(api, node).await?;
+    let bare = pods.iter().map(Pod::metadata).filter(|pod| {
         pod.deletion_timestamp().is_none()
             && !pod.owner_references().iter().any(|owner| owner.controller() == Some(true))
     });

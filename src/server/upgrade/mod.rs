@@ -3,7 +3,7 @@
 //! Invariants:
 //!
 //! 1. Nothing changes before all machines have passed their checks, or after the first failure.
-//! 2. One machine is out of service at a time, and only while all other servers are ready.
+//! 2. One machine is taken out of service at a time, and only while all other servers are ready.
 //! 3. No worker is ahead of a server, and no kubelet ahead of the cluster's Kubernetes version.
 //! 4. Pods leave only by eviction, and only a cordon of an upgrade is ended.
 //! 5. The progress is on the machines and their Nodes, so the command continues after an end at any point.
@@ -13,6 +13,7 @@ mod flags;
 mod one_machine;
 mod order;
 mod survey;
+mod workloads;
 
 use std::time::Instant;
 
@@ -91,10 +92,14 @@ async fn connect(flags: &UpgradeFlags, dir: &DataDir) -> Result<(ClusterApi, Clu
 }
 
 impl ClusterUpgrade {
-    async fn plan(flags: UpgradeFlags, dir: &DataDir) -> Result<ClusterUpgrade> {
+    async fn plan(mut flags: UpgradeFlags, dir: &DataDir) -> Result<ClusterUpgrade> {
         let packages = Packages::read(&flags.packages)?;
         let (api, status) = connect(&flags, dir).await?;
         let nodes = retry(API_PATIENCE, async || api.real_nodes().await).await?;
+        if nodes.len() == 1 && !flags.no_drain {
+            println!("the only node is not drained: its pods have no other place");
+            flags.no_drain = true;
+        }
         let mut targets = survey::targets(&status, &nodes, &flags)?;
         let lock = targets.first().context("the cluster has no servers")?.machine.lock().await?;
 
@@ -114,6 +119,10 @@ impl ClusterUpgrade {
         let move_to = Some(wanted).filter(|wanted| *wanted != present);
         if move_to.is_some() {
             ensure!(behind.is_empty(), "finish the earlier move first, with --to-kubernetes {present}");
+            if !packages.has(PackageKind::Kelson) {
+                let offered = api.client.get_path::<serde::de::IgnoredAny>(KUBERNETES_PATH, &[]).await;
+                offered.context("the servers' release cannot move the cluster: add the package kelson")?;
+            }
             for (name, node) in &nodes {
                 let kubelet = Release::parse(node.status().node_info().kubelet_version());
                 let older = kubelet.filter(|kubelet| *kubelet < wanted);
@@ -161,6 +170,9 @@ impl ClusterUpgrade {
             retry(API_PATIENCE, async || self.api.status().await).await?;
             let made = during("backup", self.api.post::<String>("/kelson/v1/backups")).await;
             println!("backup {}", made.context("no backup was made (--no-backup goes on without one)")?);
+            println!("keep a copy of it: the server of the kubeconfig deletes its oldest backups");
+        } else if !self.flags.no_backup {
+            println!("no backup is made: the servers keep their release, or their upgrade has begun");
         }
 
         if let Some(version) = self.move_to {
@@ -168,6 +180,7 @@ impl ClusterUpgrade {
             let path = format!("{KUBERNETES_PATH}/{version}");
             let record = retry(API_PATIENCE, async || self.api.post::<()>(&path).await);
             step("cluster", &format!("moving to Kubernetes {version}"), record).await?;
+            self.move_to = None;
         }
         self.run_pass(Pass::Everything).await
     }
@@ -195,7 +208,15 @@ impl ClusterUpgrade {
             let started = Instant::now();
             let upgraded = self.targets.iter().filter(|other| other.spent.is_some());
             let upgraded = upgraded.map(|other| other.machine.name.as_str()).collect();
-            let upgrade = MachineUpgrade { api: &self.api, flags: &self.flags, lock: &self.lock, target, upgraded };
+            let changes_kubernetes = target.is_behind && self.move_to.is_none();
+            let upgrade = MachineUpgrade {
+                api: &self.api,
+                flags: &self.flags,
+                lock: &self.lock,
+                target,
+                upgraded,
+                changes_kubernetes,
+            };
             let ended = upgrade.run(&packages).await;
 
             let target = &mut self.targets[index];

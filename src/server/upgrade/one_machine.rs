@@ -4,7 +4,8 @@ use anyhow::{Context, Result, ensure};
 
 use super::drain;
 use super::flags::UpgradeFlags;
-use super::survey::Target;
+use super::survey::{Target, kubernetes_version};
+use super::workloads::Workloads;
 use crate::progress::during;
 use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, is_ready, retry};
 use crate::remote::machine::ClusterLock;
@@ -18,6 +19,8 @@ pub struct MachineUpgrade<'a> {
     pub target: &'a Target,
     /// The nodes that this command has upgraded.
     pub upgraded: Vec<&'a str>,
+    /// Whether the server must come back with the version to which the cluster has moved.
+    pub changes_kubernetes: bool,
 }
 
 impl MachineUpgrade<'_> {
@@ -25,7 +28,8 @@ impl MachineUpgrade<'_> {
         let machine = &self.target.machine;
         let name = &machine.name;
         let kubelet = step(name, "preparing", machine.stage(packages)).await?;
-        if let Err(error) = self.vacate().await {
+        let mut workloads = Workloads::default();
+        if let Err(error) = self.vacate(&mut workloads).await {
             // The next command discards the files in any case.
             let _ = machine.discard().await;
             // The machine is unchanged, so it can take pods again.
@@ -40,14 +44,24 @@ impl MachineUpgrade<'_> {
         step(name, if packages.is_empty() { "restarting" } else { "installing" }, machine.activate(packages)).await?;
         step(name, "waiting until it is ready", machine.watch_start(self.until_ready(kubelet))).await?;
         self.set_cordon(false).await.with_context(|| format!("{name}: uncordoning"))?;
-        machine.finish(packages, None).await.with_context(|| name.clone())
+        machine.finish(packages, None).await.with_context(|| name.clone())?;
+        if workloads.is_empty() {
+            return Ok(());
+        }
+
+        let check = async || {
+            // A cordon of the user can keep them away for good.
+            if self.api.node(name).await?.spec().unschedulable() { Ok(()) } else { workloads.check(self.api).await }
+        };
+        step(name, "waiting for the evicted pods", during(name, retry(self.flags.ready_timeout, check))).await
     }
 
     /// All that precedes the first change of the machine.
-    async fn vacate(&self) -> Result<()> {
+    async fn vacate(&self, workloads: &mut Workloads) -> Result<()> {
         let name = &self.target.machine.name;
         if self.target.needs_drain(self.flags) {
             step(name, "checking the others", self.until_others_are_ready()).await?;
+            *workloads = retry(API_PATIENCE, async || Workloads::on(self.api, name).await).await?;
             step(name, "draining", during(name, self.drain())).await?;
         }
         // A drain can take minutes, so the check that protects the quorum comes after it.
@@ -92,6 +106,14 @@ impl MachineUpgrade<'_> {
         let limit = self.flags.ready_timeout;
         if self.target.machine.is_server {
             retry(limit, async || check_servers(&self.api.status().await?, |other| other != name)).await?;
+        }
+        if self.changes_kubernetes {
+            let check = async || {
+                let (version, behind) = kubernetes_version(self.api).await?;
+                ensure!(!behind.contains(name), "it does not serve Kubernetes {version}: it has not restarted");
+                Ok(())
+            };
+            retry(API_PATIENCE, check).await?;
         }
         if self.target.node.is_some() {
             self.api.wait_for_node(name, kubelet, limit).await?;

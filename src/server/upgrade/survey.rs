@@ -26,6 +26,10 @@ pub struct Target {
     pub machine: RemoteMachine,
     /// As it was at the beginning; `None` for a server with `--no-node`.
     pub node: Option<Node>,
+    /// ID of a server's store member.
+    member_id: Option<String>,
+    /// Its address in the cluster.
+    address: Option<IpAddr>,
     pub facts: MachineFacts,
     pub missing: Vec<Package>,
     /// Whether this server still serves an earlier Kubernetes version than the cluster has.
@@ -83,11 +87,17 @@ impl Target {
 
     /// A private address can lead to another machine here than in the node's own network.
     fn check_identity(&self) -> Result<()> {
-        let Some(node) = &self.node else { return Ok(()) };
-        let has_address = internal_address(node).is_none_or(|address| self.facts.addresses.contains(&address));
-        let is_same_boot = !is_ready(node) || node.status().node_info().boot_id() == self.facts.boot_id;
+        let has = |address: Option<IpAddr>| address.is_some_and(|address| self.facts.addresses.contains(&address));
+        let is_same = match &self.node {
+            _ if self.machine.is_server && self.facts.member_id.is_some() => self.facts.member_id == self.member_id,
+            Some(node) => {
+                has(internal_address(node))
+                    && (!is_ready(node) || node.status().node_info().boot_id() == self.facts.boot_id)
+            }
+            None => has(self.address),
+        };
         let RemoteMachine { name, ssh, .. } = &self.machine;
-        ensure!(has_address && is_same_boot, "{} is another machine: use --host {name}=HOST", ssh.destination);
+        ensure!(is_same, "{} is another machine: use --host {name}=HOST", ssh.destination);
         Ok(())
     }
 }
@@ -112,7 +122,7 @@ pub fn targets(status: &ClusterStatus, nodes: &BTreeMap<String, Node>, flags: &U
     let workers = workers.map(|(name, node)| (name, internal_address(node).map(|address| address.to_string())));
     let target = |(name, address): (&String, Option<String>)| {
         let given = flags.host.iter().rfind(|(other, _)| other == name).map(|(_, destination)| destination.clone());
-        let destination = given.or_else(|| address?.parse().ok());
+        let destination = given.or_else(|| address.as_ref()?.parse().ok());
         let destination = destination.with_context(|| format!("{name} has no address: use --host {name}=HOST"))?;
         Ok(Target {
             machine: RemoteMachine {
@@ -122,6 +132,8 @@ pub fn targets(status: &ClusterStatus, nodes: &BTreeMap<String, Node>, flags: &U
                 restart_command: flags.restart_command.clone(),
             },
             node: nodes.get(name).cloned(),
+            member_id: status.servers.iter().find(|server| server.name == *name).map(|server| server.id.clone()),
+            address: address.and_then(|address| address.parse().ok()),
             facts: MachineFacts::default(),
             missing: Vec::new(),
             is_behind: false,

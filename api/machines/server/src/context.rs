@@ -12,7 +12,7 @@ use crate::VERSION;
 use crate::backup::BackupHandle;
 use crate::credentials::{Credentials, MASTERS};
 use crate::keys::ClusterKeys;
-use crate::kubernetes_version::ComponentFeatures;
+use crate::kubernetes_version::{ComponentFeatures, FeaturesOfMinor};
 use crate::options::ServerOptions;
 use crate::records::Records;
 
@@ -31,6 +31,7 @@ pub struct ServerContext {
     pub credentials: watch::Receiver<Arc<Credentials>>,
     pub gateway: Gateway,
     pub features: ComponentFeatures,
+    pub features_of_minor: FeaturesOfMinor,
     pub backups: BackupHandle,
     pub scheduler: kelson_scheduler::Settings,
     pub scheduler_metrics: Arc<kelson_scheduler::Metrics>,

@@ -1,5 +1,7 @@
 //! The Kubernetes version of the cluster, and the features that the components have in it.
 
+use std::sync::Arc;
+
 use anyhow::Result;
 use kelson_kube::{FeatureGates, KubernetesVersion, VersionError};
 use kelson_scheduler::configuration::Extensions;
@@ -28,10 +30,13 @@ impl ComponentFeatures {
     }
 }
 
+/// What this server's flags yield in a minor version.
+pub(crate) type FeaturesOfMinor = Arc<dyn Fn(u32) -> Result<ComponentFeatures> + Send + Sync>;
+
 /// What the administrator decides about the version. The cluster's own is known only when the store is open.
 pub struct VersionOptions {
     wanted: Option<KubernetesVersion>,
-    features: Box<dyn Fn(u32) -> Result<ComponentFeatures> + Send + Sync>,
+    pub(crate) features: FeaturesOfMinor,
     pub(crate) scheduler_extensions: Extensions,
 }
 
@@ -45,7 +50,7 @@ impl VersionOptions {
         features: impl Fn(u32) -> Result<ComponentFeatures> + Send + Sync + 'static,
     ) -> Result<VersionOptions> {
         wanted.map(|wanted| features(wanted.minor)).transpose()?;
-        Ok(VersionOptions { wanted, features: Box::new(features), scheduler_extensions: Extensions::default() })
+        Ok(VersionOptions { wanted, features: Arc::new(features), scheduler_extensions: Extensions::default() })
     }
 
     /// Adds the optional plugins and extenders of the scheduler.

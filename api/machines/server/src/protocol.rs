@@ -25,7 +25,8 @@ pub const SERVERS_PATH: &str = "/kelson/v1/servers";
 pub const ROTATION_PATH: &str = "/kelson/v1/rotation";
 /// `GET` has the [`BackupStatus`] of the server that is called, and `POST` makes a backup there and returns its name.
 pub const BACKUPS_PATH: &str = "/kelson/v1/backups";
-/// `GET` has the Kubernetes versions of cluster and servers, and `POST` of the path with `/VERSION` moves the cluster.
+/// `GET` has the Kubernetes versions of cluster and servers. With `/VERSION`, `GET` checks that the server that is
+/// called could start with it, and `POST` moves the cluster.
 pub const KUBERNETES_PATH: &str = "/kelson/v1/kubernetes";
 /// The metrics of controllers and scheduler.
 pub const METRICS_PATH: &str = "/kelson/v1/metrics";

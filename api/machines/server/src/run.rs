@@ -310,6 +310,7 @@ async fn start_api(
     let mut scheduler = kelson_scheduler::Settings::default();
     scheduler.config = options.scheduler.clone();
     scheduler.extensions = version.scheduler_extensions.clone();
+    let features_of_minor = version.features.clone();
     let (version, features) = version.resolve(&*records.store).await?;
     config.version = version.numbers();
     config.features = features.api_server;
@@ -330,6 +331,7 @@ async fn start_api(
         credentials,
         gateway: gateway.clone(),
         features,
+        features_of_minor,
         backups,
         scheduler_metrics: scheduler.new_metrics(),
         scheduler: scheduler.with_features(features.scheduler),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Context;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Request;
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 use super::refusal::Refusal;
 use super::status::{self, PROBE_TIMEOUT};
 use crate::context::{ServerContext, member_name};
-use crate::{VERSION, protocol};
+use crate::protocol::{self, KUBERNETES_PATH};
 
 /// The first field is also one of `/version`.
 #[derive(Serialize, Deserialize)]
@@ -41,13 +42,34 @@ async fn served(context: &ServerContext, url: &str) -> Option<String> {
     Some(timeout(PROBE_TIMEOUT, protocol::call::<Versions>(&server, request)).await.ok()?.ok()?.git_version)
 }
 
-/// Records the version. A server whose release lacks it could not start again, so all must have this one's release.
+fn refused(error: VersionError) -> Refusal {
+    Refusal::conflict(error.to_string())
+}
+
+/// Fails unless this server's release has the version, and its flags suit it.
+pub fn check(context: &ServerContext, version: &str) -> Result<(), Refusal> {
+    let wanted: KubernetesVersion = version.parse().map_err(refused)?;
+    let features =
+        (context.features_of_minor)(wanted.minor).map_err(|error| Refusal::conflict(format!("{error:#}")))?;
+    match features.api_server.emulated_minor() {
+        minor if minor == wanted.minor => Ok(()),
+        minor => Err(Refusal::conflict(format!("its flags keep it at 1.{minor}: see its log, and change them"))),
+    }
+}
+
+/// Records the version. There is no way back, so each server must pass [`check`] first.
 pub async fn move_to(context: &ServerContext, version: &str) -> Result<(), Refusal> {
-    let refused = |error: VersionError| Refusal::conflict(error.to_string());
-    let wanted = version.parse().map_err(refused)?;
-    let servers = status::cluster(context).await.servers;
-    if let Some(other) = servers.iter().find(|server| !server.ready || server.version != VERSION) {
-        return Err(Refusal::conflict(format!("{} must be ready with Kelson {VERSION} first", other.name)));
+    let wanted: KubernetesVersion = version.parse().map_err(refused)?;
+    for member in context.node.members() {
+        let ask = async {
+            let server = member.client_urls.first().and_then(|url| status::connect(context, url));
+            let server = server.context("it has not finished joining")?;
+            let request = Request::get(format!("{KUBERNETES_PATH}/{wanted}")).body(Bytes::new())?;
+            timeout(PROBE_TIMEOUT, protocol::call::<()>(&server, request)).await?
+        };
+        let name = member_name(&member);
+        ask.await
+            .map_err(|error| Refusal::conflict(format!("{name} is not ready for Kubernetes {wanted}: {error:#}")))?;
     }
 
     match KubernetesVersion::of_cluster(&*context.records.store, Some(wanted)).await {

@@ -106,6 +106,10 @@ impl Routes {
                 require(user, MASTERS)?;
                 json(&kubernetes::versions(context).await?)
             }
+            (Method::GET, KUBERNETES_PATH, Some(version)) => {
+                require(user, MASTERS)?;
+                json(&kubernetes::check(context, version)?)
+            }
             (Method::POST, KUBERNETES_PATH, Some(version)) => {
                 let user = &require(user, MASTERS)?.name;
                 kubernetes::move_to(context, version).await?;

@@ -153,3 +153,25 @@ fn a_removed_server_ends_well_and_its_unit_gives_up_at_the_next_start() {
     let unit = include_str!("../../.ci/debian/kelson-server.service");
     assert!(unit.contains(&format!("\nRestartPreventExitStatus={status}\n")), "{status}");
 }
+
+#[test]
+fn a_cluster_moves_only_to_a_version_that_suits_the_flags_of_its_servers() {
+    let runtime = Runtime::new().expect("a runtime");
+    let mut machine = Machine::new("moved");
+    let move_to = |machine: &Machine, version: &str| {
+        let server = kelson_wire::kube::Https::new(&machine.kubeconfig()).expect("a client");
+        let request = http::Request::post(format!("/kelson/v1/kubernetes/{version}")).body(bytes::Bytes::new());
+        let response = runtime.block_on(kelson_wire::kube::Transport::call(&server, request.expect("a request")));
+        response.expect("a response").status().as_u16()
+    };
+    machine.start(&[QUIET, "--kubernetes-version=1.35", "--kube-apiserver-arg=emulated-version=1.35"]);
+    assert_eq!(move_to(&machine, "1.36"), 409);
+    stop(&mut machine);
+
+    machine.start(&[QUIET]);
+    assert_eq!(["1.34", "1.37", "next"].map(|version| move_to(&machine, version)), [409; 3]);
+    poll::until("the move", START, || Some(move_to(&machine, "1.36")).filter(|code| *code == 200).ok_or("refused"));
+    let admin = machine::client(&machine.kubeconfig());
+    let versions: Value = runtime.block_on(admin.get_path("/kelson/v1/kubernetes", &[])).expect("the versions");
+    assert_eq!(versions["gitVersion"], "v1.36.3");
+}

@@ -100,11 +100,11 @@ class Upgrader:
         assert self.process.returncode == status and not self.gate.exists(), output
         return output
 
-    def refusal(self, *flags: str) -> str:
+    def refuses(self, reason: str, *flags: str) -> None:
         command = [*self.command, f"--ssh-config={self.access.config}", *flags]
         result = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
         assert result.returncode == 1 and "nothing was changed" in result.stderr, result
-        return result.stderr
+        assert reason in result.stderr, result.stderr
 
 
 def cordoned(cluster: Cluster) -> set[str]:
@@ -113,10 +113,10 @@ def cordoned(cluster: Cluster) -> set[str]:
 
 
 def checks_change_nothing(upgrader: Upgrader) -> None:
-    assert "default/forbidden again" in upgrader.refusal()
-    assert "is another machine" in upgrader.refusal(f"--host=worker-1={upgrader.machines[0].address}")
-    assert "is another machine" in upgrader.refusal(f"--host=server-3={upgrader.machines[1].address}")
-    assert "is no worker" in upgrader.refusal("--skip=server-1")
+    upgrader.refuses("default/forbidden again")
+    upgrader.refuses("is another machine", f"--host=worker-1={upgrader.machines[0].address}")
+    upgrader.refuses("is another machine", f"--host=server-3={upgrader.machines[1].address}")
+    upgrader.refuses("is no worker", "--skip=server-1")
     assert upgrader.run(0, "--dry-run").count("pending") == len(upgrader.machines)
     assert not any(machine.path("/var/lib/kelson-install").exists() for machine in upgrader.machines)
     assert not upgrader.restarted and not cordoned(upgrader.cluster)
@@ -127,7 +127,7 @@ def no_server_restarts_while_another_is_away(upgrader: Upgrader) -> None:
     lost: list[Machine] = []
 
     def stop_another() -> None:
-        assert "another upgrade" in upgrader.refusal()
+        upgrader.refuses("another upgrade")
         begun = upgrader.log.read_text()
         lost.extend(server for server in cluster.servers if f"{server.name}: preparing" not in begun)
         lost.remove(upgrader.api_server)

@@ -171,7 +171,7 @@ fn a_cluster_moves_only_to_a_version_that_suits_the_flags_of_its_servers() {
     machine.start(&[QUIET]);
     assert_eq!(["1.34", "1.37", "next"].map(|version| move_to(&machine, version)), [409; 3]);
     poll::until("the move", START, || Some(move_to(&machine, "1.36")).filter(|code| *code == 200).ok_or("refused"));
-    let admin = machine::client(&machine.kubeconfig());
+    let admin = client(&machine.kubeconfig());
     let versions: Value = runtime.block_on(admin.get_path("/kelson/v1/kubernetes", &[])).expect("the versions");
     assert_eq!(versions["gitVersion"], "v1.36.3");
 }

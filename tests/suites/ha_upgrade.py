@@ -56,6 +56,7 @@ class Upgrader:
         self.command += [f"--restart-command={RESTART}", "--ssh-user=root"]
         self.api_server = cluster.leader()
         self.command.append(f"--kubeconfig={self.api_server.path(f'{SERVER}/admin.kubeconfig')}")
+        self.command.append(f"--server=https://{self.api_server.address}:6443")
         self.restarted: list[Machine] = []
         self.starts_services = True
 

@@ -29,7 +29,7 @@ pub struct UpgradeFlags {
     /// Context of the kubeconfig [default: the current one].
     #[arg(long, value_name = "NAME")]
     pub context: Option<String>,
-    /// URL of another server than that of the kubeconfig, if that one is down.
+    /// URL of a server that runs [default: that of the kubeconfig, which is 127.0.0.1 in a server's own].
     #[arg(long, value_name = "URL")]
     pub server: Option<String>,
     /// Worker to leave as it is.

@@ -86,7 +86,7 @@ async fn connect(flags: &UpgradeFlags, dir: &DataDir) -> Result<(ClusterApi, Clu
     let url = load()?.config.server;
 
     let api = ClusterApi::new("kelson-upgrade", Box::new(move || client::transport(&load()?)));
-    let remedy = "--kubeconfig takes the admin.kubeconfig of a `kelson server`, and --server the URL of another one";
+    let remedy = "--kubeconfig takes the admin.kubeconfig of a `kelson server`, and --server the URL of one that runs";
     let status = api.status().await.with_context(|| format!("{url} lists no servers ({remedy})"))?;
     Ok((api, status))
 }
@@ -170,7 +170,7 @@ impl ClusterUpgrade {
             retry(API_PATIENCE, async || self.api.status().await).await?;
             let made = during("backup", self.api.post::<String>("/kelson/v1/backups")).await;
             println!("backup {}", made.context("no backup was made (--no-backup goes on without one)")?);
-            println!("keep a copy of it: the server of the kubeconfig deletes its oldest backups");
+            println!("keep a copy of it: its server deletes its oldest backups");
         } else if !self.flags.no_backup {
             println!("no backup is made: the servers keep their release, or their upgrade has begun");
         }

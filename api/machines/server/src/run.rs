@@ -330,6 +330,7 @@ async fn start_api(
         records: records.clone(),
         credentials,
         gateway: gateway.clone(),
+        account_keys: Default::default(),
         features,
         features_of_minor,
         backups,

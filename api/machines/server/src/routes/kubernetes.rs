@@ -37,7 +37,7 @@ pub async fn versions(context: &ServerContext) -> Result<Versions, Refusal> {
 }
 
 async fn served(context: &ServerContext, url: &str) -> Option<String> {
-    let server = status::connect(context, url)?;
+    let server = context.connect(url).ok()?;
     let request = Request::get("/version").body(Bytes::new()).ok()?;
     Some(timeout(PROBE_TIMEOUT, protocol::call::<Versions>(&server, request)).await.ok()?.ok()?.git_version)
 }

@@ -42,14 +42,15 @@ pub fn routed(ip: IpAddr) -> IpAddr {
     ip.is_unspecified().then(|| default_source(IpFamily::V4)).flatten().unwrap_or_else(|| reachable(ip))
 }
 
-/// The address of a server or a worker in `family`. Without a family it is IPv4, unless the machine has only IPv6.
-/// It is 127.0.0.1 if the machine has none.
+/// The address of a server or a worker in `family`; 127.0.0.1 if the machine has none. Without a family it is IPv4,
+/// unless only IPv6 has a default route.
 pub fn machine_address(family: Option<IpFamily>) -> IpAddr {
-    let ipv4 = routed(Ipv4Addr::UNSPECIFIED.into());
-    if family.map_or(ipv4.is_loopback(), |family| family == IpFamily::V6) {
-        return default_source(IpFamily::V6).unwrap_or(Ipv4Addr::LOCALHOST.into());
+    let ipv4 = || routed(Ipv4Addr::UNSPECIFIED.into());
+    match family {
+        Some(IpFamily::V4) => ipv4(),
+        Some(other) => default_source(other).unwrap_or(Ipv4Addr::LOCALHOST.into()),
+        None => IpFamily::BOTH.into_iter().find_map(default_source).unwrap_or_else(ipv4),
     }
-    ipv4
 }
 
 /// Whether the machine has a default route in the family of `address`.

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use kelson_common::file::update_private;
+use kelson_node::NodeLayout;
 use kelson_node::addresses::IpFamily;
 use kelson_server::wait_for_address;
 use serde::{Deserialize, Serialize};
@@ -40,7 +41,10 @@ impl NodeIdentity {
     /// Records an identity that the cluster has accepted. The node runs on after a failure, as on a full disk.
     pub fn record(&self, folder: &Path) {
         let file = folder.join(FILE);
-        let text = serde_json::to_vec(self).unwrap_or_default();
+        // The node has taken another address if the cluster's primary family is not that of the detected one.
+        let adopted = NodeLayout { folder: folder.into() }.recorded_addresses().first().copied();
+        let identity = NodeIdentity { name: self.name.clone(), address: adopted.unwrap_or(self.address) };
+        let text = serde_json::to_vec(&identity).unwrap_or_default();
         if let Err(error) = update_private(&file, text) {
             tracing::warn!(%error, file = %file.display(), "the node's name and address are not recorded");
         }

@@ -26,6 +26,7 @@ from pathlib import Path
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from ha_dual_stack import DualStack
 from ha_upgrade import ClusterUpgrade
 from machines import NETWORKS, Machine
 from web_application import SETTLE_SECONDS
@@ -35,6 +36,7 @@ MAX_OUTAGE_SECONDS = 5
 WRITES_DURING_FAULT = 20
 # By their names for `--without`.
 FEATURES: dict[str, Feature] = {
+    "dual-stack": DualStack(),
     "upgrade": ClusterUpgrade(),
 }
 

@@ -127,6 +127,7 @@ class Traffic:
         yield self.cluster_ip("open", family), SERVICE_PORT, ANY
         # The only endpoint is the client itself.
         yield self.cluster_ip("local", family), LOCAL_PORT, ANY
+        yield address_of(self.nodes[0], family), HOST_PORT, ANY
         for node in self.nodes:
             yield self.pod_ip("guarded", node, family), OPEN_PORT, own
             yield self.pod_ip("guarded", node, family), CLOSED_PORT, DROPPED

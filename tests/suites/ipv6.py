@@ -111,6 +111,10 @@ def unsuitable_machines_are_refused(cluster: Cluster) -> None:
     if not cluster.options.routes:
         spare.run("ip", "link", "set", "eth0", "mtu", "1300")
         is_refused("IPv6 needs 1280", *join)
+        founding = ["server", f"--cluster-cidr={POD_RANGES['IPv6']}"]
+        for server in founding, [word for word in cluster.server_join if word != "--no-node"]:
+            is_refused("IPv6 needs 1280", cluster.options.kelson, *server, *cluster.node_flags)
+            assert not spare.path(f"{SERVER}/keys.json").exists()
         spare.run("ip", "link", "set", "eth0", "mtu", "1500")
     if previous := cluster.options.previous:
         address = address_of(spare, cluster.families[0])
@@ -137,6 +141,28 @@ def a_restart_with_named_addresses_and_without_masquerading(cluster: Cluster) ->
     cluster.start(cluster.worker, *cluster.node_join, node_ip(cluster.worker))
     cluster.traffic.masquerades_ipv6 = False
     cluster.traffic.check()
+
+
+def a_worker_waits_for_an_address_that_comes_late(cluster: Cluster) -> None:
+    worker = cluster.worker
+    address = [f"{address_of(worker, 'IPv6')}/64", "dev", "eth0"]
+    assert cluster.services[worker].stop() == 0
+    worker.run("ip", "address", "delete", *address)
+    service = cluster.services[worker] = worker.start(cluster.options.kelson, *cluster.node_join)
+    poll(lambda: address_of(worker, "IPv6") in service.output(), "a warning with the recorded address")
+
+    worker.run("ip", "address", "add", *address)
+    service.wait_until_ready()
+    cluster.traffic.check()
+
+
+def the_users_network_plugin_meets_no_nat_of_the_node(cluster: Cluster) -> None:
+    def has_rules() -> bool:
+        return '"kelson: ' in cluster.server.run("sh", "-c", "iptables-save; ip6tables-save")
+
+    assert has_rules()
+    cluster.start_server("--disable=network")
+    poll(lambda: not has_rules(), "the end of the NAT rules", SETTLE_SECONDS)
 
 
 def a_second_server_joins(cluster: Cluster) -> None:
@@ -182,8 +208,10 @@ STEPS = [
     the_rules_return_after_a_firewall_has_removed_them,
     upstreams_tests_of_dual_stack_pass,
     a_restart_with_named_addresses_and_without_masquerading,
+    a_worker_waits_for_an_address_that_comes_late,
     a_second_server_joins,
     a_worker_leaves_no_link_route_or_rule,
+    the_users_network_plugin_meets_no_nat_of_the_node,
 ]
 
 

@@ -110,8 +110,8 @@ impl RealNode {
             let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
             self.machine.further.second = self.machine.further.second.or(overrides.ipv6_address.map(IpAddr::V6));
             if let Some(Membership { info, .. }) = &membership {
-                let is_member = Membership::load(layout).is_some();
-                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, is_member);
+                let recorded = layout.recorded_addresses();
+                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, &recorded);
                 let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
             }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
@@ -215,6 +215,7 @@ impl RealNode {
         ready: oneshot::Sender<()>,
     ) -> Result<()> {
         network::prepare(&self.machine.families())?;
+        self.layout.record_addresses(&self.machine);
         if let Some(follower) = &follower {
             follower.membership.save(&self.layout)?;
         }

@@ -166,6 +166,9 @@ impl Session<'_> {
         }
         let enforced = CancellationToken::new();
         let mut removed = if port.is_none() { network::remove_vxlan(programs).await } else { Ok(()) };
+        if features.network == PodNetwork::External {
+            removed = removed.and(network::remove_nat(programs, &self.machine.families()).await);
+        }
         if features.network_policy {
             let enforcing = policy::keep(client.clone(), name.clone(), programs.clone(), enforced.clone());
             start_loop(tasks, "policies", enforcing);

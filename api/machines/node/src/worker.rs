@@ -63,6 +63,15 @@ impl Worker {
         checks::require(checks::of_features(&self.0.programs, &self.0.layout.folder, &features))
     }
 
+    /// Checks that the machine and its flags suit the IP families of a cluster with these pod ranges.
+    ///
+    /// # Errors
+    /// Names what the machine lacks, with its remedy.
+    pub async fn check_families(mut self, cluster_cidr: &str, disabled: &[String]) -> Result<()> {
+        let info = ClusterInfo { cluster_cidr: cluster_cidr.into(), disabled: disabled.to_vec(), ..Default::default() };
+        crate::network::families::adopt(&mut self.0.machine, &self.0.programs, &info, &[]).await
+    }
+
     /// The node, for a cluster whose server, CA and bootstrap token are known.
     pub fn with_kubeconfig(self, bootstrap: Kubeconfig) -> RealNode {
         RealNode { bootstrap, ..self.0 }

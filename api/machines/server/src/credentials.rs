@@ -40,6 +40,8 @@ pub struct Credentials {
     issued: [SystemTime; 3],
     /// The first end among them.
     pub expires: SystemTime,
+    /// The address of the second family in `serving`. It can come after the start, and can change.
+    second_address: Option<IpAddr>,
 }
 
 /// The certificates that are in files. They outlast a restart, so that a start needs no free disk space.
@@ -137,9 +139,9 @@ impl Credentials {
         let StoredCredentials { store, admin } =
             StoredCredentials::update(&options.data_dir, &keys, &spec, reuse, now)?;
 
+        let second_address = keys.settings.second_address();
         let addresses = [keys.settings.service_address(1), options.advertise, options.bind];
-        let addresses =
-            addresses.into_iter().chain(keys.settings.second_address()).filter(|address| !address.is_unspecified());
+        let addresses = addresses.into_iter().chain(second_address).filter(|address| !address.is_unspecified());
         let mut hosts = Vec::from(API_NAMES.map(String::from));
         hosts.extend(addresses.map(|address| address.to_string()).chain([options.name.clone()]));
         hosts.extend(options.tls_sans.iter().cloned());
@@ -158,6 +160,7 @@ impl Credentials {
             issued: [now, store.issued, admin.issued],
             expires: (now + life).min(store.issued + store.life).min(admin.issued + admin.life),
             admin: admin.identity,
+            second_address,
             keys,
         })
     }
@@ -181,7 +184,8 @@ pub async fn keep_fresh(
     loop {
         let wanted = keys.borrow_and_update().clone();
         let present = current.borrow().clone();
-        if wanted != present.keys || present.are_due(options.certificate_lifetime, SystemTime::now()) {
+        let has_moved = wanted.settings.second_address().is_some_and(|now| Some(now) != present.second_address);
+        if wanted != present.keys || has_moved || present.are_due(options.certificate_lifetime, SystemTime::now()) {
             let options = options.clone();
             let renew = move || {
                 let now = SystemTime::now();

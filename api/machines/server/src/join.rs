@@ -83,11 +83,13 @@ impl<'a> Sponsor<'a> {
     pub async fn join(&self, options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
         let (mut record, response) = while_unavailable(PATIENCE, stop, || self.add_learner(options)).await?;
         record.store_id = response.store_id;
-        let save = || {
-            options.data_dir.save_keys(&ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?)?;
+        let saving = async {
+            let keys = ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?;
+            options.check_node(&keys.settings).await?;
+            options.data_dir.save_keys(&keys)?;
             options.data_dir.save_member(&record)
         };
-        if let Err(error) = save() {
+        if let Err(error) = saving.await {
             let _ = self.withdraw(record.id).await;
             options.data_dir.forget_cluster()?;
             return Err(error);

@@ -27,7 +27,7 @@ pub fn peer_url(address: SocketAddr) -> String {
 
 /// Listens on a port of this server, which came from `flag`.
 pub async fn listen(options: &ServerOptions, port: u16, flag: &str) -> Result<TcpListener> {
-    let address = SocketAddr::new(options.listen_address(), port);
+    let address = SocketAddr::new(options.listen_address(port), port);
     let remedy = || format!("cannot listen on {address} (stop what uses it, or change {flag} or --bind-address)");
     if address.is_ipv4() { TcpListener::bind(address).await } else { bind_ipv6(address) }.with_context(remedy)
 }

@@ -97,10 +97,12 @@ impl ServerOptions {
         }
     }
 
-    /// As in Go, `0.0.0.0` stands for both families, but only where the server or its cluster has IPv6.
-    pub(crate) fn listen_address(&self) -> IpAddr {
+    /// As in Go, `0.0.0.0` stands for both families, but only where the server or its cluster has IPv6. The store
+    /// needs no second family.
+    pub(crate) fn listen_address(&self, port: u16) -> IpAddr {
         let has_ipv6 = || {
-            let is_dual_stack = self.data_dir.keys().is_ok_and(|keys| keys.settings.has_ipv6());
+            let is_dual_stack =
+                port == self.api_port && self.data_dir.keys().is_ok_and(|keys| keys.settings.has_ipv6());
             self.advertise.is_ipv6() || is_dual_stack && std::path::Path::new("/proc/net/if_inet6").exists()
         };
         if self.bind.is_unspecified() && has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { self.bind }
@@ -150,6 +152,13 @@ impl ServerOptions {
         settings.check_advertised(self.advertise)?;
         settings.second_address().map(|address| ranges.check_outside(address)).transpose()?;
         Ok(settings)
+    }
+
+    /// Checks that this server's node can run in a cluster, before the server founds or joins it for good.
+    pub(crate) async fn check_node(&self, settings: &ClusterSettings) -> Result<()> {
+        let Some(factory) = &self.node else { return Ok(()) };
+        let worker = factory()?;
+        worker.check_families(&settings.cluster_cidr, &settings.disabled).await
     }
 
     /// The settings that the flags name. The others are empty.

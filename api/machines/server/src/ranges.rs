@@ -126,8 +126,8 @@ impl ClusterSettings {
         let primary = self.families()[0];
         ensure!(
             !self.has_ipv6() || IpFamily::of(address) == primary,
-            "the cluster's primary family is {primary}, and this server has {address}: set --advertise-address to an \
-             {primary} address"
+            "the cluster's primary family is {primary}: give this machine a default route in it, or set \
+             --advertise-address to an {primary} address in place of {address}"
         );
         Ok(())
     }

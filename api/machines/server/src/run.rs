@@ -141,6 +141,9 @@ fn enroll<'a>(options: &'a ServerOptions, stop: &'a CancellationToken) -> BoxFut
         if let Some(factory) = &options.node {
             factory()?.check(&options.disabled)?;
         }
+        if options.join.is_none() {
+            options.check_node(&options.new_settings()?).await?;
+        }
         match &options.join {
             None => join::found(options),
             Some(target) => Sponsor::connect(target).await?.join(options, stop).await,

@@ -4,12 +4,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use tokio::time::Instant;
 
 use super::addresses::{self, IpFamily};
 use super::links;
 use crate::checks;
 use crate::discovery::ClusterInfo;
 use crate::features::{NodeFeatures, PodNetwork};
+use crate::files::NodeLayout;
 use crate::machine::NodeMachine;
 use crate::programs::NodePrograms;
 
@@ -17,8 +19,27 @@ use crate::programs::NodePrograms;
 const LEAST_IPV6_MTU: u64 = 1280;
 /// Time between two looks for an address.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for which a recorded address may come late, although the machine has another one.
+const PATIENCE: Duration = Duration::from_secs(15);
+const RECORD: &str = "addresses.json";
 
-/// Sets the addresses of `machine`, and changes nothing else. A member of the cluster waits for a missing address,
+impl NodeLayout {
+    /// The addresses of the node at its last start, the primary one first; empty if there is no record.
+    pub fn recorded_addresses(&self) -> Vec<IpAddr> {
+        serde_json::from_slice(&std::fs::read(self.config(RECORD)).unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// The node runs on after a failure, as on a full disk.
+    pub(crate) fn record_addresses(&self, machine: &NodeMachine) {
+        let text = serde_json::to_string(&Vec::from_iter(machine.addresses())).unwrap_or_default();
+        if let Err(error) = self.write(RECORD, &text) {
+            tracing::warn!("the node's addresses are not recorded: {error:#}");
+        }
+    }
+}
+
+/// Sets the addresses of `machine`, and changes nothing else. A node with `recorded` addresses waits for a missing one,
 /// because after a boot one family can come later than the other.
 ///
 /// # Errors
@@ -27,7 +48,7 @@ pub async fn adopt(
     machine: &mut NodeMachine,
     programs: &NodePrograms,
     info: &ClusterInfo,
-    is_member: bool,
+    recorded: &[IpAddr],
 ) -> Result<()> {
     let families: Vec<IpFamily> = addresses::ranges(&info.cluster_cidr).iter().map(IpFamily::of_range).collect();
     if families.is_empty() {
@@ -42,7 +63,7 @@ pub async fn adopt(
 
     let mut chosen = Vec::new();
     for family in &families {
-        chosen.push(wait_for_address(machine, *family, is_member).await?);
+        chosen.push(wait_for_address(machine, *family, family.find(recorded.iter().copied())).await?);
     }
     machine.address = chosen[0];
     machine.further.second = chosen.get(1).copied();
@@ -59,21 +80,28 @@ pub async fn adopt(
     Ok(())
 }
 
-async fn wait_for_address(machine: &NodeMachine, family: IpFamily, is_member: bool) -> Result<IpAddr> {
-    let mut has_warned = false;
+async fn wait_for_address(machine: &NodeMachine, family: IpFamily, recorded: Option<IpAddr>) -> Result<IpAddr> {
+    let given = family.find(machine.addresses());
+    let began = Instant::now();
+    let mut report_at = began;
     loop {
-        match address_in(machine, family) {
-            Err(error) if is_member && !has_warned => tracing::warn!("the node waits for its address: {error:#}"),
-            Err(_) if is_member => {}
+        let kept = recorded.filter(|address| began.elapsed() < PATIENCE || checks::address(*address).fault.is_none());
+        let error = match local_address(given.or(kept), family) {
+            Err(error) if recorded.is_some() => error,
             found => return found,
+        };
+
+        if Instant::now() >= report_at {
+            tracing::warn!("the node waits for its {family} address: {error:#}");
+            report_at += REPORT_INTERVAL;
         }
-        has_warned = true;
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn address_in(machine: &NodeMachine, family: IpFamily) -> Result<IpAddr> {
-    let address = family.find(machine.addresses()).or_else(|| addresses::default_source(family));
+/// `wanted`, or else the source of the default route.
+fn local_address(wanted: Option<IpAddr>, family: IpFamily) -> Result<IpAddr> {
+    let address = wanted.or_else(|| addresses::default_source(family));
     let address = address.with_context(|| {
         format!("the cluster has {family}, and this machine has no default route in it: add one, or set --node-ip")
     })?;

@@ -69,6 +69,17 @@ pub async fn remove(programs: &NodePrograms) {
     let _ = programs.run("ip", &["link", "delete", BRIDGE], "").await;
 }
 
+/// Leaves the NAT of the node's ranges to the user's network plugin.
+///
+/// # Errors
+/// `iptables` fails.
+pub async fn remove_nat(programs: &NodePrograms, families: &[IpFamily]) -> Result<()> {
+    for family in families {
+        nat::remove_range_rules(programs, family.choose("iptables", "ip6tables")).await?;
+    }
+    Ok(())
+}
+
 /// Keeps a way without NAT to the pods of each other node. `port` is that of VXLAN, if the node uses it.
 pub async fn keep(
     nodes: Arc<Informer<NodeView>>,

@@ -21,14 +21,14 @@ const KUBELET_CHAINS: [&str; 3] = ["KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Exemption {
     pub source: String,
-    /// `None` for all.
+    /// `None` for all beyond the bridge. A pod that calls a host port of its own node needs the plugin's NAT.
     pub destination: Option<String>,
 }
 
 impl Exemption {
     /// The arguments of its rule, in the order in which `iptables` lists them.
     fn rule(&self) -> Vec<String> {
-        let destination = self.destination.iter().flat_map(|range| ["-d", range]);
+        let destination = self.destination.as_deref().map_or(vec!["!", "-o", BRIDGE], |range| vec!["-d", range]);
         let ranges = ["POSTROUTING", "-s", &self.source].into_iter().chain(destination);
         let rest = ["-m", "mark", "!", "--mark", PROXY_MARK, "-m", "comment", "--comment", EXEMPTION, "-j", "ACCEPT"];
         ranges.chain(rest).map(String::from).collect()
@@ -64,7 +64,8 @@ pub async fn masquerade(programs: &NodePrograms, program: &str, range: Option<&s
 
     let Some(range) = missing else { return Ok(()) };
     let packets = ["--append", "POSTROUTING", "-s", range, "!", "-d", range, "!", "-o", BRIDGE];
-    let target = ["-m", "comment", "--comment", MASQUERADE, "-j", "MASQUERADE"];
+    // Random source ports keep simultaneous connections from getting the same one.
+    let target = ["-m", "comment", "--comment", MASQUERADE, "-j", "MASQUERADE", "--random-fully"];
     in_table(programs, program, &[&packets[..], &target].concat()).await.map(drop)
 }
 
@@ -96,9 +97,17 @@ pub async fn remove(programs: &NodePrograms) -> Result<()> {
     Ok(())
 }
 
-async fn remove_with(programs: &NodePrograms, program: &str) -> Result<()> {
-    exempt(programs, program, &BTreeSet::new()).await?;
+/// Removes the rules of [`masquerade`] and [`exempt`].
+///
+/// # Errors
+/// `iptables` fails.
+pub async fn remove_range_rules(programs: &NodePrograms, program: &str) -> Result<()> {
     masquerade(programs, program, None).await?;
+    exempt(programs, program, &BTreeSet::new()).await
+}
+
+async fn remove_with(programs: &NodePrograms, program: &str) -> Result<()> {
+    remove_range_rules(programs, program).await?;
     let rules = in_table(programs, program, &["--list-rules"]).await?;
     let (own, chains) = own_rules(&rules);
     for rule in own {

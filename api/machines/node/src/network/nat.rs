@@ -160,11 +160,22 @@ fn listed_rules(listing: &str) -> impl Iterator<Item = Vec<String>> {
 fn own_rules(listing: &str) -> (Vec<Vec<String>>, BTreeSet<String>) {
     let mark = format!("name: \"{NETWORK}\" id: ");
     let own = listed_rules(listing).filter(|rule| rule.iter().any(|word| word.contains(&mark)));
-    own.filter_map(|rule| match &rule[..] {
-        [.., jump, chain] if jump == "-j" && chain.starts_with("CNI-") => Some((rule.clone(), chain.clone())),
-        _ => None,
-    })
-    .unzip()
+    let mut jumps = Vec::new();
+    let mut chains = BTreeSet::new();
+    for rule in own {
+        match &rule[..] {
+            [.., jump, chain] if jump == "-j" && chain.starts_with("CNI-") => {
+                chains.insert(chain.clone());
+                jumps.push(rule.clone());
+            }
+            // A firewall that flushes only the built-in chains leaves those of pods without a jump.
+            [chain, .., target] if chain.starts_with("CNI-") && target == "MASQUERADE" => {
+                chains.insert(chain.clone());
+            }
+            _ => {}
+        }
+    }
+    (jumps, chains)
 }
 
 #[cfg(test)]

@@ -27,6 +27,7 @@ import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
 from ha_dual_stack import DualStack
+from ha_ingress import Ingress
 from ha_upgrade import ClusterUpgrade
 from machines import NETWORKS, Machine
 from web_application import SETTLE_SECONDS
@@ -37,6 +38,7 @@ WRITES_DURING_FAULT = 20
 # By their names for `--without`.
 FEATURES: dict[str, Feature] = {
     "dual-stack": DualStack(),
+    "ingress": Ingress(),
     "upgrade": ClusterUpgrade(),
 }
 

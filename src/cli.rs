@@ -27,6 +27,8 @@ pub enum Command {
     Server(Box<crate::server::Server>),
     /// Check this machine and its cluster, and name a remedy for each fault.
     Doctor(crate::doctor::DoctorOptions),
+    /// Remove the server or node of this machine, with its containers and its data.
+    Uninstall(crate::uninstall::UninstallOptions),
     /// The etcd-compatible store alone, with etcd's own flags (`kelson store --help`).
     #[command(disable_help_flag = true)]
     Store {

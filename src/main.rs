@@ -18,6 +18,7 @@ mod envtest;
 mod examples;
 mod flags;
 mod folder;
+mod installation;
 mod interval;
 mod kind;
 mod limits;
@@ -41,6 +42,7 @@ mod snapshot;
 mod stack;
 mod standalone;
 mod status;
+mod uninstall;
 mod vm;
 
 use std::io::IsTerminal;
@@ -165,6 +167,7 @@ fn start(cli: Cli) -> Result<()> {
         match cli.command {
             Command::Dev(options) => dev::run(options).await,
             Command::Server(server) => server::run(*server).await,
+            Command::Uninstall(options) => uninstall::run(options).await,
             Command::Doctor(options) => doctor::run(options).await,
             Command::Store { flags } => {
                 anyhow::bail!("the flags of `kelson store` follow its name; before it there are none: {flags:?}")

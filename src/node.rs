@@ -18,6 +18,7 @@ use serde_json::json;
 use tokio::sync::oneshot;
 
 use crate::client::ClientOptions;
+use crate::installation::{Installation, InstallationOptions};
 use crate::node_identity::NodeIdentity;
 use crate::{interval, listen, shutdown};
 
@@ -30,6 +31,8 @@ pub enum NodeCommand {
     Token(TokenOptions),
     /// Run this Linux machine as a node, with real containers.
     Join(Box<JoinOptions>),
+    /// Stop this machine's server or node, and end its pods with their preStop hooks. The next start brings them back.
+    Stop(InstallationOptions),
     /// End all containers of this machine's node, and delete its files except local volumes.
     Leave(LeaveOptions),
     /// Print the manifests of CoreDNS, for `kubectl apply -f -`.
@@ -181,6 +184,7 @@ pub async fn run(command: NodeCommand) -> Result<()> {
     match command {
         NodeCommand::Token(options) => token(options).await,
         NodeCommand::Join(options) => join(*options).await,
+        NodeCommand::Stop(options) => stop(options).await,
         NodeCommand::Leave(options) => {
             let programs = NodePrograms::for_node(&options.program_dir, &options.data_dir, None)?;
             kelson_node::leave(&programs, &absolute(&options.data_dir)?).await
@@ -239,6 +243,18 @@ async fn join(options: JoinOptions) -> Result<()> {
         failure = tasks.failed() => Err(failure.into()),
         () = stop.cancelled() => Ok(tasks.stop().await?),
     }
+}
+
+async fn stop(options: InstallationOptions) -> Result<()> {
+    let found = Installation::find(options)?;
+    ensure!(found.is_whole_machine || !found.nodes.is_empty(), "--data-dir has no node");
+    for node in &found.nodes {
+        let programs = found.programs(node)?;
+        println!("stopping the node in {} and its pods", node.display());
+        found.stop(&["stop"]).await?;
+        kelson_node::stop(&programs, node).await?;
+    }
+    Ok(())
 }
 
 fn write_image(options: ImageOptions) -> Result<()> {

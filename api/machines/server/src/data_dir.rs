@@ -14,8 +14,8 @@ use crate::keys::{ClusterKeys, REPAIR};
 
 /// Free bytes that a new server needs for the first files of the store's log.
 const MIN_FREE_BYTES: u64 = 256 << 20;
-const KEYS: &str = "keys.json";
-const MEMBER: &str = "member.json";
+pub const KEYS: &str = "keys.json";
+pub const MEMBER: &str = "member.json";
 
 /// The data directory of a server. All files in it are for its owner alone.
 #[derive(Clone, Debug)]
@@ -32,6 +32,8 @@ pub(crate) struct MemberRecord {
     pub peer_url: String,
     /// Whether the server has yet to see its promotion.
     pub is_joining: bool,
+    /// Whether the store may have another address than `peer_url`, after a change with an unknown outcome.
+    pub is_moving: bool,
     /// Whether the store has been opened. It must not be created again then.
     pub has_store: bool,
     /// `--disable` at the last start. Only a change of the flag changes the cluster's setting.

@@ -37,6 +37,7 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
         name: options.name.clone(),
         peer_url: peer_url(options.peer_address()),
         is_joining: false,
+        is_moving: false,
         has_store: false,
         disabled: options.disabled.clone(),
     })

@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | `run`, `join`, `member` | the start: a new cluster, a join, or a restart; the store member |
-//! | `identity` | the name and the address of the last start |
+//! | `identity`, `relocation`, `removal` | the name and the address of the last start; a new address; the end |
 //! | `ranges` | the address ranges of pods and Services, and their IP families |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
@@ -36,6 +36,8 @@ mod quota;
 mod ranges;
 mod records;
 mod recovery;
+mod relocation;
+mod removal;
 mod repair;
 mod reserve;
 mod restore;

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use kelson_common::tasks::Tasks;
 use kelson_etcd::{Listener, LocalStore, PeerDial, PeerTls, Serves, Socket, TlsFiles, TlsOptions};
-use kelson_raft::{Change, Config, Data, Node};
+use kelson_raft::{Config, Data, Node};
 use tokio::net::TcpListener;
 
 use crate::data_dir::{DataDir, MemberRecord};
@@ -88,24 +88,4 @@ fn limits() -> kelson_etcd::ServerOptions {
 /// The member as the store of the API server.
 pub fn local_store(node: &Node) -> LocalStore {
     LocalStore::new(node.clone(), limits().max_request_bytes).with_quota(QUOTA_BYTES)
-}
-
-/// Gives the only member of a store the name and address of the flags. With other members they cannot change.
-pub async fn relocate(node: &Node, options: &ServerOptions, record: &mut MemberRecord) -> Result<()> {
-    let url = peer_url(options.peer_address());
-    if record.name == options.name && record.peer_url == url {
-        return Ok(());
-    }
-    ensure!(
-        node.members().len() == 1,
-        "this server has joined as {} at {}, and is now {} at {url}: set --name, --advertise-address and --peer-port as \
-         before, or remove the server and let it join again",
-        record.name,
-        record.peer_url,
-        options.name
-    );
-    node.joined().await?;
-    node.change_members(Change::Update { id: record.id, peer_urls: vec![url.clone()] }).await?;
-    (record.name, record.peer_url) = (options.name.clone(), url);
-    options.data_dir.save_member(record)
 }

@@ -10,7 +10,7 @@ use rustix::fs::FallocateFlags;
 
 use crate::data_dir::{DataDir, free_bytes};
 
-const FILE: &str = "reserve";
+pub const FILE: &str = "reserve";
 const RESERVE_BYTES: u64 = 64 << 20;
 /// Free bytes from which the reserve is made.
 const AMPLE_BYTES: u64 = 4 * RESERVE_BYTES;

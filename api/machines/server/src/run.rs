@@ -26,7 +26,7 @@ use crate::kubernetes_version::{ComponentFeatures, VersionOptions};
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, Records};
 use crate::routes::Routes;
-use crate::{api_server, leader, local_node, member, quota, reserve};
+use crate::{api_server, leader, local_node, member, quota, relocation, reserve};
 
 /// Time between two messages while the server waits for the others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -176,6 +176,7 @@ async fn run_member(
     on_ready: &mut impl FnMut(&RunningServer, &mut Tasks),
 ) -> Result<()> {
     options.data_dir.check_store(record)?;
+    relocation::check_not_copied(options, record).await?;
     let keys = Arc::new(options.data_dir.keys()?);
     keys.settings.check_ranges(&options.named_settings())?;
     keys.settings.check_advertised(options.advertise)?;
@@ -244,7 +245,7 @@ fn start_until_stopped(tasks: &mut Tasks, name: &'static str, work: impl Future<
 
 /// Waits until the store has a leader, and this member has the data and a vote.
 async fn take_part(node: &Node, options: &ServerOptions, record: &mut MemberRecord) -> Result<()> {
-    member::relocate(node, options, record).await?;
+    relocation::relocate(node, options, record).await?;
     let voting = async {
         node.joined().await?;
         while node.is_learner() {

@@ -1,5 +1,6 @@
 //! Adds and removes servers.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -74,6 +75,20 @@ pub async fn add(context: &ServerContext, request: &JoinRequest) -> Result<JoinR
         JoinResponse { store_id: context.node.status().cluster_id, sealed_keys: STANDARD.encode(keys.seal()?) };
     change(context, Change::Add { id: *id, peer_urls: vec![url], learner: true }).await?;
     Ok(response)
+}
+
+/// Gives the member with this ID another address.
+pub async fn relocate(context: &ServerContext, id: &str, address: SocketAddr) -> Result<(), Refusal> {
+    context.node.read_barrier().await?;
+    let Some(member) = context.node.members().into_iter().find(|member| format!("{:x}", member.id) == id) else {
+        return Err(Refusal::new(StatusCode::NOT_FOUND, "the server was removed from its cluster"));
+    };
+    let is_usable = address.ip().is_loopback() == context.options.advertise.is_loopback()
+        && matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)));
+    if !is_usable {
+        return Err(Refusal::conflict(format!("the server {} cannot reach {address}", context.options.name)));
+    }
+    change(context, Change::Update { id: member.id, peer_urls: vec![peer_url(address)] }).await
 }
 
 /// Removes the learner with this ID, if there is one.

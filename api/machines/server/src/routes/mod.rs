@@ -88,6 +88,10 @@ impl Routes {
                 self.require_secret(&request)?;
                 json(&members::add(context, &read_body(request).await?).await?)
             }
+            (Method::PUT, JOIN_PATH, Some(id)) => {
+                self.require_secret(&request)?;
+                json(&members::relocate(context, id, read_body(request).await?).await?)
+            }
             (Method::DELETE, JOIN_PATH, Some(id)) => {
                 self.require_secret(&request)?;
                 json(&members::withdraw(context, id).await?)

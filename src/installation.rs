@@ -1,0 +1,161 @@
+//! The servers and nodes on this machine, and how to stop their processes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use kelson_node::{NodeLayout, NodePrograms};
+use kelson_server::{DataDir, config_file};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::time::{Instant, sleep};
+
+pub const SERVER_FILE: &str = "/etc/kelson/server.yaml";
+pub const NODE_FILE: &str = "/etc/kelson/node.env";
+const DATA_DIRS: [&str; 2] = ["/var/lib/kelson/server", "/var/lib/kelson/node"];
+const UNITS: [&str; 2] = ["kelson-server.service", "kelson-node.service"];
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Args)]
+pub struct InstallationOptions {
+    /// Only the server or node in this folder [default: those in /var/lib/kelson and of the files in /etc/kelson].
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Further folders with programs and network plugins, searched first.
+    #[arg(long, value_name = "DIR")]
+    program_dir: Vec<PathBuf>,
+}
+
+pub struct Installation {
+    /// The data dirs, also those without a server or node.
+    pub folders: Vec<PathBuf>,
+    pub servers: Vec<DataDir>,
+    /// The folders of nodes, also of those of servers.
+    pub nodes: Vec<PathBuf>,
+    /// Whether the units and the files in /etc/kelson are a part of it.
+    pub is_whole_machine: bool,
+    program_dirs: Vec<PathBuf>,
+}
+
+impl Installation {
+    pub fn find(options: InstallationOptions) -> Result<Installation> {
+        ensure!(rustix::process::geteuid().is_root(), "only root can do this: use sudo");
+        let mut program_dirs = options.program_dir;
+        let mut named = Vec::from_iter(options.data_dir.map(std::path::absolute).transpose()?);
+        let is_whole_machine = named.is_empty();
+        if is_whole_machine {
+            let flags = configured_flags()?;
+            program_dirs.extend(paths_of("--program-dir", &flags));
+            named.extend(paths_of("--data-dir", &flags));
+            if let Some(node) = kelson_node::installed_node() {
+                let server = node.parent().map(DataDir::new).filter(|dir| dir.has_server() && dir.node() == node);
+                named.push(server.map_or(node, |server| server.path().into()));
+            }
+            named.extend(DATA_DIRS.map(PathBuf::from));
+        }
+
+        let mut seen = std::collections::BTreeSet::new();
+        named.retain(|folder| folder.canonicalize().is_ok_and(|real| seen.insert(real)));
+        let servers: Vec<DataDir> = named.iter().map(DataDir::new).filter(DataDir::has_server).collect();
+        let nodes = named.iter().cloned().chain(servers.iter().map(DataDir::node));
+        let nodes = nodes.filter(|folder| NodeLayout { folder: folder.clone() }.has_files()).collect();
+        Ok(Installation { folders: named, servers, nodes, is_whole_machine, program_dirs })
+    }
+
+    pub fn programs(&self, node: &Path) -> Result<NodePrograms> {
+        NodePrograms::for_node(&self.program_dirs, node, None)
+    }
+
+    /// Ends the servers and nodes; containers run on. `verb` is that of `systemctl` for their units.
+    pub async fn stop(&self, verb: &[&str]) -> Result<()> {
+        let folders = self.servers.iter().map(DataDir::path).chain(self.nodes.iter().map(PathBuf::as_path));
+        let folders: Vec<&Path> = folders.collect();
+        for unit in UNITS.into_iter().filter(|_| Path::new("/run/systemd/system").exists()) {
+            let state = systemctl(&["show", "--property=LoadState,MainPID", unit])?;
+            let is_main = |process: Pid| state.lines().any(|line| line == format!("MainPID={}", process.as_raw_pid()));
+            let is_meant =
+                self.is_whole_machine || folders.iter().any(|folder| lock_holder(folder).is_some_and(is_main));
+            if is_meant && state.contains("LoadState=loaded") {
+                systemctl(&[verb, &[unit]].concat())?;
+            }
+        }
+
+        for folder in folders {
+            if let Some(process) = lock_holder(folder) {
+                // It may have ended since.
+                let _ = kill_process(process, Signal::TERM);
+            }
+            let deadline = Instant::now() + STOP_TIMEOUT;
+            while lock_holder(folder).is_some() {
+                ensure!(Instant::now() < deadline, "a process still uses {}: stop its service", folder.display());
+                sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String> {
+    let output = std::process::Command::new("systemctl").args(arguments).output().context("cannot start systemctl")?;
+    let printed = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "systemctl {}: {}", arguments.join(" "), printed.trim());
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The process that has locked a data dir, which is its server or node.
+pub fn lock_holder(folder: &Path) -> Option<Pid> {
+    let folder = folder.canonicalize().ok()?;
+    if fs::File::open(&folder).ok()?.try_lock().is_ok() {
+        return None;
+    }
+
+    // A process in another mount namespace can have another folder of this name.
+    let identity = |path: &Path| rustix::fs::stat(path).ok().map(|found| (found.st_dev, found.st_ino));
+    fs::read_dir("/proc").ok()?.flatten().find_map(|process| {
+        let id = Pid::from_raw(process.file_name().to_str()?.parse().ok()?)?;
+        let is_lock = |file: fs::DirEntry| {
+            let details = process.path().join("fdinfo").join(file.file_name());
+            file.path().read_link().is_ok_and(|target| target == folder)
+                && identity(&file.path()) == identity(&folder)
+                && fs::read_to_string(details).is_ok_and(|details| details.contains("FLOCK"))
+        };
+        fs::read_dir(process.path().join("fd")).ok()?.flatten().any(is_lock).then_some(id)
+    })
+}
+
+/// The arguments that the units get from their files.
+fn configured_flags() -> Result<Vec<String>> {
+    let settings = config_file::parse(&fs::read(SERVER_FILE).unwrap_or_default());
+    let settings = settings.with_context(|| format!("correct or delete {SERVER_FILE}"))?;
+    let node = node_flags(&fs::read_to_string(NODE_FILE).unwrap_or_default());
+    Ok(settings.into_iter().flat_map(|setting| setting.arguments).chain(node).collect())
+}
+
+/// systemd removes quotes when it reads the file, and again when it splits the variable.
+fn node_flags(variables: &str) -> Vec<String> {
+    let value = variables.lines().rev().find_map(|line| line.trim().strip_prefix("KELSON_FLAGS=")).unwrap_or_default();
+    let words = shlex::split(value).unwrap_or_default();
+    if value.starts_with(['"', '\'']) { shlex::split(&words.join(" ")).unwrap_or_default() } else { words }
+}
+
+/// The values of a flag. A unit runs in the root folder.
+fn paths_of(flag: &str, arguments: &[String]) -> Vec<PathBuf> {
+    let joined = arguments.iter().filter_map(|argument| argument.strip_prefix(flag)?.strip_prefix('='));
+    let separate = arguments.windows(2).filter(|pair| pair[0] == flag).map(|pair| pair[1].as_str());
+    joined.chain(separate).map(|path| Path::new("/").join(path)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_data_dir_of_a_unit_is_found_in_each_spelling() {
+        for value in ["--data-dir='/a b'", "\"--name x --data-dir '/a b'\"", "--data-dirs=/c --data-dir \"a b\""] {
+            let flags = node_flags(&format!("KELSON_FLAGS={value}\n#KELSON_FLAGS=--data-dir=/old\n"));
+            assert_eq!(paths_of("--data-dir", &flags), [Path::new("/a b")], "{value}");
+        }
+    }
+}

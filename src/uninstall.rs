@@ -1,0 +1,108 @@
+//! `kelson uninstall`: removes the server or node of this machine. After a failure it can be repeated.
+
+use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use kelson_node::delete_unmounted;
+use kelson_server::{DataDir, RecordedIdentity};
+
+use crate::installation::{Installation, InstallationOptions, NODE_FILE, SERVER_FILE, lock_holder};
+use crate::output;
+
+/// The settings of the units, and the records of installations over SSH.
+const SETTINGS: [&str; 5] =
+    [SERVER_FILE, NODE_FILE, "/etc/kelson/server.env", "/etc/kelson/token", "/var/lib/kelson-install"];
+
+#[derive(Args)]
+pub struct UninstallOptions {
+    /// Do not ask.
+    #[arg(long, short = 'y')]
+    yes: bool,
+    /// Keep the data of local volumes.
+    #[arg(long)]
+    keep_volumes: bool,
+    #[command(flatten)]
+    installation: InstallationOptions,
+}
+
+pub async fn run(options: UninstallOptions) -> Result<()> {
+    let found = Installation::find(options.installation)?;
+    let has_data = !found.servers.is_empty() || !found.nodes.is_empty();
+    ensure!(has_data || found.is_whole_machine, "--data-dir has neither a server nor a node");
+    let volumes = found.nodes.iter().map(|node| node.join("volumes"));
+    let volumes: Vec<PathBuf> = volumes.filter(|path| !options.keep_volumes && path.exists()).collect();
+    let mut settings = SETTINGS.map(PathBuf::from).to_vec();
+    settings.retain(|path| found.is_whole_machine && path.exists());
+    if !has_data && settings.is_empty() {
+        println!("this machine has no server or node");
+        return Ok(());
+    }
+
+    print_plan(&found, &volumes, &settings);
+    if !options.yes {
+        confirm()?;
+    }
+    for server in found.servers.iter().filter(|server| lock_holder(server.path()).is_some()) {
+        let remedy = "the server cannot leave its cluster, and nothing is deleted; to delete it anyway, stop it first";
+        if server.leave_cluster().await.context(remedy)? {
+            println!("the server has left its cluster");
+        }
+    }
+    println!("stopping the services");
+    found.stop(&["disable", "--now"]).await?;
+
+    for node in &found.nodes {
+        println!("removing containers, mounts, links and rules");
+        kelson_node::uninstall(found.programs(node), node, options.keep_volumes).await?;
+    }
+    for server in &found.servers {
+        delete_unmounted(&server.backups())?;
+        server.delete_server()?;
+        // A mount point stays, and so does a folder with other files.
+        let _ = std::fs::remove_dir(server.path());
+    }
+    settings.iter().try_for_each(|path| delete_unmounted(path))?;
+    if found.is_whole_machine {
+        let _ = std::fs::remove_dir("/var/lib/kelson");
+    }
+
+    for entry in found.folders.iter().flat_map(std::fs::read_dir).flatten().flatten() {
+        println!("kept {}", entry.path().display());
+    }
+    if found.servers.is_empty() && has_data {
+        println!("delete this machine's Node with `kubectl delete node NAME`");
+    }
+    println!("uninstalled; `apt purge kelson kelson-node` removes the programs");
+    Ok(())
+}
+
+fn print_plan(found: &Installation, volumes: &[PathBuf], settings: &[PathBuf]) {
+    let mut table = output::table(["TO DELETE", "CONTENT"]);
+    let mut add = |path: &Path, content: &str| {
+        table.add_row([path.display().to_string(), content.into()]);
+    };
+    found
+        .servers
+        .iter()
+        .for_each(|server| add(server.path(), "the cluster's objects, keys, manifests and local backups"));
+    found.nodes.iter().for_each(|node| add(node, "all containers, with their images, files and logs"));
+    volumes.iter().for_each(|path| add(path, "the data of local volumes"));
+    settings.iter().for_each(|path| add(path, "settings"));
+    println!("{table}");
+
+    let is_stopped = |server: &&DataDir| lock_holder(server.path()).is_none();
+    for name in found.servers.iter().filter(is_stopped).filter_map(|server| RecordedIdentity::of(server).name) {
+        println!("a stopped server stays a member: if there are others, run `kelson server remove {name}` on one");
+    }
+}
+
+fn confirm() -> Result<()> {
+    ensure!(std::io::stdin().is_terminal(), "nothing is deleted; confirm with --yes");
+    eprint!("Delete this for good? [y/N] ");
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer)?;
+    ensure!(["y", "yes"].contains(&answer.trim().to_lowercase().as_str()), "nothing is deleted");
+    Ok(())
+}

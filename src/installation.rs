@@ -36,6 +36,8 @@ pub struct Installation {
     pub nodes: Vec<PathBuf>,
     /// Whether the units and the files in /etc/kelson are a part of it.
     pub is_whole_machine: bool,
+    /// Whether these files set a location for backups.
+    pub has_remote_backups: bool,
     program_dirs: Vec<PathBuf>,
 }
 
@@ -45,8 +47,9 @@ impl Installation {
         let mut program_dirs = options.program_dir;
         let mut named = Vec::from_iter(options.data_dir.map(std::path::absolute).transpose()?);
         let is_whole_machine = named.is_empty();
+        let flags = if is_whole_machine { configured_flags()? } else { Vec::new() };
+        let has_remote_backups = !paths_of("--backup-location", &flags).is_empty();
         if is_whole_machine {
-            let flags = configured_flags()?;
             program_dirs.extend(paths_of("--program-dir", &flags));
             named.extend(paths_of("--data-dir", &flags));
             if let Some(node) = kelson_node::installed_node() {
@@ -61,7 +64,7 @@ impl Installation {
         let servers: Vec<DataDir> = named.iter().map(DataDir::new).filter(DataDir::has_server).collect();
         let nodes = named.iter().cloned().chain(servers.iter().map(DataDir::node));
         let nodes = nodes.filter(|folder| NodeLayout { folder: folder.clone() }.has_files()).collect();
-        Ok(Installation { folders: named, servers, nodes, is_whole_machine, program_dirs })
+        Ok(Installation { folders: named, servers, nodes, is_whole_machine, has_remote_backups, program_dirs })
     }
 
     pub fn programs(&self, node: &Path) -> Result<NodePrograms> {
@@ -88,7 +91,7 @@ impl Installation {
                 let _ = kill_process(process, Signal::TERM);
             }
             let deadline = Instant::now() + STOP_TIMEOUT;
-            while lock_holder(folder).is_some() {
+            while is_locked(folder) {
                 ensure!(Instant::now() < deadline, "a process still uses {}: stop its service", folder.display());
                 sleep(POLL_INTERVAL).await;
             }
@@ -104,13 +107,14 @@ fn systemctl(arguments: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// The process that has locked a data dir, which is its server or node.
-pub fn lock_holder(folder: &Path) -> Option<Pid> {
-    let folder = folder.canonicalize().ok()?;
-    if fs::File::open(&folder).ok()?.try_lock().is_ok() {
-        return None;
-    }
+/// Whether a server or node runs in a data dir.
+pub fn is_locked(folder: &Path) -> bool {
+    fs::File::open(folder).is_ok_and(|folder| matches!(folder.try_lock(), Err(fs::TryLockError::WouldBlock)))
+}
 
+/// Its process, unless that is in a container.
+fn lock_holder(folder: &Path) -> Option<Pid> {
+    let folder = folder.canonicalize().ok().filter(|folder| is_locked(folder))?;
     // A process in another mount namespace can have another folder of this name.
     let identity = |path: &Path| rustix::fs::stat(path).ok().map(|found| (found.st_dev, found.st_ino));
     fs::read_dir("/proc").ok()?.flatten().find_map(|process| {

@@ -31,7 +31,7 @@ pub enum NodeCommand {
     Token(TokenOptions),
     /// Run this Linux machine as a node, with real containers.
     Join(Box<JoinOptions>),
-    /// Stop this machine's server or node, and end its pods with their preStop hooks. The next start brings them back.
+    /// Stop this machine's node, also with its server, and end its pods gracefully until the next start.
     Stop(InstallationOptions),
     /// End all containers of this machine's node, and delete its files except local volumes.
     Leave(LeaveOptions),
@@ -248,6 +248,9 @@ async fn join(options: JoinOptions) -> Result<()> {
 async fn stop(options: InstallationOptions) -> Result<()> {
     let found = Installation::find(options)?;
     ensure!(found.is_whole_machine || !found.nodes.is_empty(), "--data-dir has no node");
+    if found.nodes.is_empty() {
+        println!("this machine has no node, and nothing is stopped");
+    }
     for node in &found.nodes {
         let programs = found.programs(node)?;
         println!("stopping the node in {} and its pods", node.display());

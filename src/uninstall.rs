@@ -8,12 +8,19 @@ use clap::Args;
 use kelson_node::delete_unmounted;
 use kelson_server::{DataDir, RecordedIdentity};
 
-use crate::installation::{Installation, InstallationOptions, NODE_FILE, SERVER_FILE, lock_holder};
+use crate::installation::{Installation, InstallationOptions, NODE_FILE, SERVER_FILE, is_locked};
 use crate::output;
 
 /// The settings of the units, and the records of installations over SSH.
-const SETTINGS: [&str; 5] =
-    [SERVER_FILE, NODE_FILE, "/etc/kelson/server.env", "/etc/kelson/token", "/var/lib/kelson-install"];
+const SETTINGS: [&str; 7] = [
+    SERVER_FILE,
+    NODE_FILE,
+    "/etc/kelson/server.env",
+    "/etc/kelson/token",
+    "/etc/kelson/join-token",
+    "/etc/kelson/kubelet.yaml",
+    "/var/lib/kelson-install",
+];
 
 #[derive(Args)]
 pub struct UninstallOptions {
@@ -40,11 +47,14 @@ pub async fn run(options: UninstallOptions) -> Result<()> {
         return Ok(());
     }
 
+    for node in &found.nodes {
+        kelson_node::check_uninstall(&found.programs(node), node).await?;
+    }
     print_plan(&found, &volumes, &settings);
     if !options.yes {
         confirm()?;
     }
-    for server in found.servers.iter().filter(|server| lock_holder(server.path()).is_some()) {
+    for server in found.servers.iter().filter(|server| is_locked(server.path())) {
         let remedy = "the server cannot leave its cluster, and nothing is deleted; to delete it anyway, stop it first";
         if server.leave_cluster().await.context(remedy)? {
             println!("the server has left its cluster");
@@ -58,8 +68,7 @@ pub async fn run(options: UninstallOptions) -> Result<()> {
         kelson_node::uninstall(found.programs(node), node, options.keep_volumes).await?;
     }
     for server in &found.servers {
-        delete_unmounted(&server.backups())?;
-        server.delete_server()?;
+        server.delete_server(found.has_remote_backups)?;
         // A mount point stays, and so does a folder with other files.
         let _ = std::fs::remove_dir(server.path());
     }
@@ -83,16 +92,16 @@ fn print_plan(found: &Installation, volumes: &[PathBuf], settings: &[PathBuf]) {
     let mut add = |path: &Path, content: &str| {
         table.add_row([path.display().to_string(), content.into()]);
     };
-    found
-        .servers
-        .iter()
-        .for_each(|server| add(server.path(), "the cluster's objects, keys, manifests and local backups"));
+    found.servers.iter().for_each(|server| add(server.path(), "the cluster's objects, keys and local backups"));
+    for server in found.servers.iter().filter(|_| !found.has_remote_backups) {
+        add(&server.token(), "the token, without which no copy of a backup can be restored");
+    }
     found.nodes.iter().for_each(|node| add(node, "all containers, with their images, files and logs"));
     volumes.iter().for_each(|path| add(path, "the data of local volumes"));
     settings.iter().for_each(|path| add(path, "settings"));
     println!("{table}");
 
-    let is_stopped = |server: &&DataDir| lock_holder(server.path()).is_none();
+    let is_stopped = |server: &&DataDir| !is_locked(server.path());
     for name in found.servers.iter().filter(is_stopped).filter_map(|server| RecordedIdentity::of(server).name) {
         println!("a stopped server stays a member: if there are others, run `kelson server remove {name}` on one");
     }

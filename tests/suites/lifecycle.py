@@ -23,6 +23,8 @@ IMAGE = "kelson.test/busybox:1"
 SCRIPT = """trap 'echo $0 >>/data/events; exit' TERM; mkdir -p /www/cgi-bin
 printf '#!/bin/sh\\necho http >>/data/events; echo' >/www/cgi-bin/stop; chmod +x /www/cgi-bin/stop
 [ $0 = main ] || httpd -h /www; echo serving; sleep infinity & wait"""
+# The hook of the sidecar must begin before the main container has ended.
+HOOK = "until grep -q http /data/events; do sleep 0.1; done; echo exec >>/data/events"
 
 
 class Host:
@@ -103,7 +105,7 @@ def manifest(node: str) -> str:
     sidecar = container("sidecar", {"httpGet": {"port": "web", "path": "/cgi-bin/stop"}})
     pod = {
         "nodeSelector": {"kubernetes.io/hostname": node},
-        "containers": [container("main", {"exec": {"command": ["sh", "-c", "sleep 2; echo exec >>/data/events"]}})],
+        "containers": [container("main", {"exec": {"command": ["sh", "-c", HOOK]}})],
         "initContainers": [{**sidecar, "restartPolicy": "Always", "ports": [{"name": "web", "containerPort": 80}]}],
         "volumes": [
             {"name": "data", "persistentVolumeClaim": {"claimName": node}},
@@ -142,8 +144,7 @@ def a_shutdown_runs_the_hooks_and_the_pods_come_back(cluster: Cluster) -> None:
         assert host.service.stop() == 0
         systemctl.unlink()
         events = host.events()
-        assert [event for event in events if event != "http"] == ["exec", "main", "sidecar"], events
-        assert "http" in events[:-1], events
+        assert events == ["http", "exec", "main", "sidecar"], events
         if host is cluster.worker:
             assert "NotReady" in cluster.kubectl("get", "node", host.name)
     for host in cluster.hosts:

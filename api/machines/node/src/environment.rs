@@ -10,6 +10,7 @@ const S3_KEYS: [&str; 3] = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_S
 pub fn inherited() -> impl Iterator<Item = (OsString, OsString)> {
     std::env::vars_os().filter(|(name, _)| {
         let name = name.to_string_lossy();
-        !name.starts_with("KELSON_") && !S3_KEYS.contains(&&*name)
+        // systemd takes notifications only from this process.
+        name != "NOTIFY_SOCKET" && !name.starts_with("KELSON_") && !S3_KEYS.contains(&&*name)
     })
 }

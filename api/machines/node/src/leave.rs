@@ -9,7 +9,7 @@ use crate::daemon::Daemon;
 use crate::files::NodeLayout;
 use crate::lifecycle::mounts::{self, MountTable};
 use crate::lifecycle::places::Places;
-use crate::lifecycle::tree::{delete_unmounted, entries};
+use crate::lifecycle::tree::{delete_entries, delete_unmounted, entries};
 use crate::lifecycle::{leftovers, power_cut, shutdown};
 use crate::programs::NodePrograms;
 use crate::runtime::{ContainerRuntime, external};
@@ -48,23 +48,30 @@ pub async fn uninstall(programs: Result<NodePrograms>, folder: &Path, keeps_volu
     let layout = NodeLayout { folder: folder.to_path_buf() };
     let _held = open(&layout)?;
     let places = Places::of(folder);
-    match programs {
-        Ok(programs) => end_pods(&programs, &layout, false).await?,
-        Err(error) if places.has_containers()? || power_cut::has_bridge()? => return Err(error),
-        Err(_) => {
-            if let Some(endpoint) = external::choose(&layout, None)? {
-                external::detach(&endpoint).await?;
-            }
-            unmount(folder)?;
-        }
-    }
+    check_uninstall(&programs, folder).await?;
+    end_pods(programs.as_ref().ok(), &layout, false).await?;
 
     places.release()?;
     leftovers::remove_shared_folders();
     if !keeps_volumes {
-        delete_unmounted(&layout.volumes())?;
+        delete_entries(&layout.volumes(), |name| name.starts_with("pvc-"))?;
     }
     delete(&layout).with_context(|| format!("cannot delete {}", folder.display()))
+}
+
+/// Checks what [`uninstall`] needs, and changes nothing.
+///
+/// # Errors
+/// Programs are missing, or another runtime does not answer, while the node may have pods.
+pub async fn check_uninstall(programs: &Result<NodePrograms>, folder: &Path) -> Result<()> {
+    if let Err(error) = programs {
+        ensure!(!Places::of(folder).has_containers()? && !power_cut::has_bridge()?, "{error:#}");
+    }
+    if let Some(endpoint) = external::choose(&NodeLayout { folder: folder.into() }, None)? {
+        let can_end = endpoint.ping().await.is_ok() || !leftovers::has_pod_processes();
+        ensure!(can_end, "start the runtime at {endpoint}, so that its pods can end");
+    }
+    Ok(())
 }
 
 /// Ends the pods of a stopped node with their preStop hooks, and removes their links, rules and mounts. The node's next
@@ -75,7 +82,7 @@ pub async fn uninstall(programs: Result<NodePrograms>, folder: &Path, keeps_volu
 pub async fn stop(programs: &NodePrograms, folder: &Path) -> Result<()> {
     let layout = NodeLayout { folder: folder.to_path_buf() };
     let _held = open(&layout)?;
-    end_pods(programs, &layout, true).await
+    end_pods(Some(programs), &layout, true).await
 }
 
 fn open(layout: &NodeLayout) -> Result<std::fs::File> {
@@ -85,11 +92,19 @@ fn open(layout: &NodeLayout) -> Result<std::fs::File> {
     Ok(held)
 }
 
-async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
+async fn end_pods(programs: Option<&NodePrograms>, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
     let places = Places::of(&layout.folder);
     if let Some(endpoint) = external::choose(layout, None)? {
-        if is_graceful { shutdown::stop_pods(layout, &[]).await? } else { external::detach(&endpoint).await? }
-    } else if places.has_containers()? {
+        if is_graceful {
+            shutdown::stop_pods(layout, &[]).await?;
+        } else if endpoint.ping().await.is_ok() {
+            external::detach(&endpoint).await?;
+        } else {
+            external::remove_network()?;
+        }
+    } else if let Some(programs) = programs
+        && places.has_containers()?
+    {
         let mut tasks = Tasks::default();
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         let ended = end_containers(programs, layout, is_graceful).await;
@@ -99,13 +114,22 @@ async fn end_pods(programs: &NodePrograms, layout: &NodeLayout, is_graceful: boo
     }
     leftovers::end_processes(layout).await?;
 
-    if leftovers::remove_control_groups().await {
+    let has_other_pods = leftovers::has_pod_processes();
+    if has_other_pods || places.has_other_kubelet() {
+        if is_graceful {
+            tracing::warn!("this machine has another kubelet or its pods, so mounts, links and rules stay");
+            return Ok(());
+        }
+        places.cede()?;
+    }
+    if has_other_pods {
+        tracing::warn!("pods of another node run on this machine, so links, rules and control groups stay");
+    } else if let Some(programs) = programs {
+        leftovers::remove_control_groups().await;
         remove_traces(programs, &layout.folder).await?;
         power_cut::network_results().iter().try_for_each(|file| delete_unmounted(file))?;
-    } else {
-        tracing::warn!("pods of another node run on this machine, so links, rules and control groups stay");
-        unmount(&layout.folder)?;
     }
+    unmount(&layout.folder)?;
     delete_unmounted(&places.run.path().join("containerd"))
 }
 
@@ -145,7 +169,10 @@ fn unmount(folder: &Path) -> Result<()> {
 fn delete(layout: &NodeLayout) -> Result<()> {
     let folder = layout.folder.canonicalize()?;
     for path in OWN_ENTRIES.map(|name| folder.join(name)) {
-        if MountTable::read()?.has(&path) {
+        if path.ends_with("containerd") {
+            // The images may have a disk of their own, which stays mounted.
+            delete_entries(&path, |name| name.starts_with("io.containerd.") || name == "tmpmounts")?;
+        } else if MountTable::read()?.has(&path) {
             mounts::unmount(&path)?;
         }
         delete_unmounted(&path)?;

@@ -43,9 +43,9 @@ mod worker;
 
 pub use features::{NodeFeatures, PodNetwork};
 pub use files::{NodeLayout, NodeSettings, Taint};
-pub use leave::{leave, stop, uninstall};
+pub use leave::{check_uninstall, leave, stop, uninstall};
 pub use lifecycle::places::{KUBELET_ROOT, installed_node};
-pub use lifecycle::tree::delete_unmounted;
+pub use lifecycle::tree::{delete_entries, delete_unmounted};
 pub use machine::{NodeMachine, is_node_name};
 pub use network::addresses;
 pub use node::RealNode;

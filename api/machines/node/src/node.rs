@@ -316,6 +316,7 @@ impl RealNode {
     async fn import_images(&self) -> Result<()> {
         let runtime = ContainerRuntime::new(&self.programs, &self.layout);
         runtime.started().await?;
+        let before = runtime.call(&["images", "list", "--quiet"]).await?;
         let packed = self.layout.folder.join("pause.tar");
         update_private(&packed, image::pause()?)?;
         runtime.import(&packed).await?;
@@ -331,15 +332,14 @@ impl RealNode {
             runtime.import(&packed).await?;
             std::fs::remove_file(packed)?;
         }
-        if self.is_permanent() {
+        if self.is_permanent() && runtime.call(&["images", "list", "--quiet"]).await? != before {
             let images = std::fs::File::open(self.layout.folder.join("containerd"))?;
             tokio::task::spawn_blocking(move || rustix::fs::syncfs(images)).await??;
         }
         Ok(())
     }
 
-    /// Whether the node's images must outlast a power cut. The nodes of tests and of `kelson dev` do not manage their
-    /// disk, and do not wait for it.
+    /// Whether the node's images must outlast a power cut. VMs and `kelson dev` share the disk, and do not wait.
     fn is_permanent(&self) -> bool {
         self.settings.frees_disk
     }

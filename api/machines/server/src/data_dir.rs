@@ -33,7 +33,11 @@ pub(crate) struct MemberRecord {
     /// Whether the server has yet to see its promotion.
     pub is_joining: bool,
     /// Whether the store may have another address than `peer_url`, after a change with an unknown outcome.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_moving: bool,
+    /// Whether the address was that of the default route at the last start.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_routed: bool,
     /// Whether the store has been opened. It must not be created again then.
     pub has_store: bool,
     /// `--disable` at the last start. Only a change of the flag changes the cluster's setting.

@@ -38,6 +38,7 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
         peer_url: peer_url(options.peer_address()),
         is_joining: false,
         is_moving: false,
+        is_routed: false,
         has_store: false,
         disabled: options.disabled.clone(),
     })

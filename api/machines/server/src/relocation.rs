@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use http::{HeaderValue, Request};
+use kelson_node::addresses::{IpFamily, default_source};
 use kelson_raft::{Change, Node};
 use kelson_wire::kube::{Https, Kubeconfig};
 use serde::de::IgnoredAny;
@@ -28,7 +29,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// Gives the member the address of the flags, and the only member of a store also the name.
 pub async fn relocate(node: &Node, options: &ServerOptions, record: &mut MemberRecord) -> Result<()> {
     let url = peer_url(options.peer_address());
+    let is_routed = default_source(IpFamily::of(options.advertise)) == Some(options.advertise);
     if record.name == options.name && record.peer_url == url && !record.is_moving {
+        record.is_routed = is_routed;
         return Ok(());
     }
 
@@ -41,12 +44,15 @@ pub async fn relocate(node: &Node, options: &ServerOptions, record: &mut MemberR
              --peer-port as before, or remove the server and let it join again",
             record.name, record.peer_url, options.name
         );
-        ensure!(record.name == options.name && !record.is_joining, remedy);
+        // A private link that is late at a boot must not move the server to its public address.
+        let is_fallback = is_routed && !record.is_routed && record.peer_url != url;
+        ensure!(record.name == options.name && !record.is_joining && !is_fallback, remedy);
         move_among_others(node, options, record).await.context(remedy)?;
     }
     record.name.clone_from(&options.name);
     record.peer_url = url;
     record.is_moving = false;
+    record.is_routed = is_routed;
     options.data_dir.save_member(record)
 }
 
@@ -61,8 +67,8 @@ pub async fn check_not_copied(options: &ServerOptions, record: &MemberRecord) ->
         let answers = matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(earlier)).await, Ok(Ok(_)));
         ensure!(
             !answers,
-            "a server still answers at {earlier}, and this one may be a copy of its disk: stop that server, or \
-             delete store/ and member.json here and use --join"
+            "a store answers at this server's earlier address {earlier}, so this may be a copy of its disk; if it is \
+             another server, stop that one until this one has started"
         );
     }
     Ok(())

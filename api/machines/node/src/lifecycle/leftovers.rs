@@ -63,8 +63,8 @@ pub async fn end_processes(layout: &NodeLayout) -> Result<()> {
     ids.iter().try_for_each(|id| delete_unmounted(&Path::new(SHARED_STATE).join("runc/k8s.io").join(id)))
 }
 
-/// Removes the control groups of pods. Returns `false` if they stay, because they have processes of another node.
-pub async fn remove_control_groups() -> bool {
+/// The control groups of all pods, each before those in it.
+fn pod_groups() -> Vec<PathBuf> {
     let hierarchies = entries(Path::new(GROUPS)).into_iter().filter(|path| is_folder(path));
     let is_unified = Path::new(GROUPS).join("cgroup.controllers").exists();
     let roots: Vec<PathBuf> = if is_unified { vec![GROUPS.into()] } else { hierarchies.collect() };
@@ -76,14 +76,21 @@ pub async fn remove_control_groups() -> bool {
             groups.push(group);
         }
     }
+    groups
+}
+
+/// Whether a pod of any node runs on this machine.
+pub fn has_pod_processes() -> bool {
     let has_processes = |group: &PathBuf| {
         let listed = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
         listed.lines().any(|id| fs::read(format!("/proc/{id}/cmdline")).is_ok_and(|command| !command.is_empty()))
     };
-    if groups.iter().any(has_processes) {
-        return false;
-    }
+    pod_groups().iter().any(has_processes)
+}
 
+/// Removes the control groups of pods, which must have no processes.
+pub async fn remove_control_groups() {
+    let groups = pod_groups();
     if groups.iter().any(|group| name(group) == SLICE) {
         // systemd would make the groups again.
         let _ = tokio::process::Command::new("systemctl").args(["stop", SLICE]).output().await;
@@ -99,7 +106,6 @@ pub async fn remove_control_groups() -> bool {
             sleep(POLL_INTERVAL).await;
         }
     }
-    true
 }
 
 /// Removes the empty folders and the sockets that every containerd and kubelet makes, unless another one runs.

@@ -177,6 +177,27 @@ impl Places {
         owner(&self.kubelet.standard).is_some_and(|owner| is_same(&owner, &self.folder))
     }
 
+    /// Whether a kubelet with its default settings has run in the standard place. A node has these files elsewhere.
+    pub fn has_other_kubelet(&self) -> bool {
+        ["config.yaml", "pki"].iter().any(|name| self.kubelet.standard.join(name).exists())
+    }
+
+    /// Leaves the standard places, with all that is in them, to a kubelet that was installed later.
+    ///
+    /// # Errors
+    /// A file cannot be changed.
+    pub fn cede(&self) -> Result<()> {
+        let shown = self.kubelet.standard.display();
+        ensure!(!self.kubelet.is_bound(), "another kubelet uses this node's mount at {shown}: restart the machine");
+        if self.is_owner() {
+            tracing::warn!("another kubelet uses {shown}, which stays");
+            mounts::unmount_below(&self.run.standard)?;
+            delete_unmounted(&self.run.standard)?;
+            fs::remove_file(self.kubelet.standard.join(OWNER))?;
+        }
+        self.resume()
+    }
+
     /// Whether the node's containerd has mounts of containers. It has none after a boot.
     pub fn has_containers(&self) -> Result<bool> {
         let Ok(run) = self.run.own.canonicalize() else { return Ok(false) };
@@ -198,8 +219,9 @@ impl Places {
                 other.display()
             ),
             None => {
-                let is_sign = |path: &PathBuf| is_checkpoint(path) || ["config.yaml", "pki"].contains(&name(path));
-                let is_used = entries(standard).iter().any(is_sign) || !entries(&standard.join("pods")).is_empty();
+                let has_pods = !entries(&standard.join("pods")).is_empty();
+                let has_state = entries(standard).iter().any(|path| is_checkpoint(path));
+                let is_used = has_pods || has_state || self.has_other_kubelet();
                 ensure!(!is_used, "{shown} has the files of another kubelet: uninstall that");
             }
         }
@@ -402,6 +424,18 @@ mod tests {
             places.release().unwrap();
             assert!(root.path().join(file).exists());
         }
+    }
+
+    #[test]
+    fn a_later_kubelet_keeps_the_places() {
+        let root = tempfile::tempdir().unwrap();
+        let (places, _) = earlier_node(root.path(), "node");
+        places.adopt().unwrap();
+        create(&places.kubelet.standard.join("config.yaml"));
+        assert!(places.has_other_kubelet());
+        places.cede().unwrap();
+        places.release().unwrap();
+        assert!(places.kubelet.standard.join(FILES[1]).exists() && !places.kubelet.own.exists());
     }
 
     #[test]

@@ -148,27 +148,44 @@ fn plan<'a>(containers: &'a [Container], known: &'a [Pod]) -> Vec<PodStop<'a>> {
     stops.into_values().collect()
 }
 
+/// All hooks begin at once, as in the kubelet. Only the signal waits for the container's turn.
 async fn stop_pod(runtime: &RuntimeEndpoint, pod: &PodStop<'_>) {
     let deadline = Instant::now() + pod.period;
+    let ended = &tokio::sync::watch::Sender::new(0);
+    let mut stops = Vec::new();
     for turn in pod.turns.values() {
-        let stops = turn.iter().map(|container| stop_container(runtime, container, pod.address, deadline));
-        join_all(stops.collect::<Vec<_>>()).await;
+        let before = stops.len();
+        for &container in turn {
+            stops.push(async move {
+                run_hook(runtime, container, pod.address, deadline).await;
+                // The sender outlives the wait.
+                let _ = ended.subscribe().wait_for(|count| *count >= before).await;
+                stop_container(runtime, container, deadline).await;
+                ended.send_modify(|count| *count += 1);
+            });
+        }
     }
+    join_all(stops).await;
 }
 
-async fn stop_container(runtime: &RuntimeEndpoint, container: &Container, address: &str, deadline: Instant) {
-    let name = ["pod.namespace", "pod.name", "container.name"].map(|key| container.get(key)).join("/");
+fn name(container: &Container) -> String {
+    ["pod.namespace", "pod.name", "container.name"].map(|key| container.get(key)).join("/")
+}
+
+async fn run_hook(runtime: &RuntimeEndpoint, container: &Container, address: &str, deadline: Instant) {
     if Instant::now() < deadline {
         let hook = timeout_at(deadline, pre_stop::run(runtime, container, address, ORDINARY_PERIOD)).await;
         if let Err(error) = hook.unwrap_or_else(|late| Err(late.into())) {
-            tracing::warn!("the preStop hook of {name} has failed: {error:#}");
+            tracing::warn!("the preStop hook of {} has failed: {error:#}", name(container));
         }
     }
+}
 
+async fn stop_container(runtime: &RuntimeEndpoint, container: &Container, deadline: Instant) {
     let left = deadline.saturating_duration_since(Instant::now()).max(LEAST_PERIOD);
     let request = StopRequest { id: container.id.clone(), seconds: left.as_secs_f64().round() as u64 };
     if let Err(error) = runtime.call::<()>("StopContainer", &request, left + CALL_TIMEOUT).await {
-        tracing::warn!("{name} does not end: {error}");
+        tracing::warn!("{} does not end: {error}", name(container));
     }
 }
 

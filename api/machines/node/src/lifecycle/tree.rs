@@ -34,6 +34,17 @@ pub fn delete_unmounted(path: &Path) -> Result<()> {
     delete(&parent.join(name), &MountTable::read()?)
 }
 
+/// [`delete_unmounted`] for the entries of a folder whose name `is_own`, and for the folder if it is then empty. The
+/// folder may be a mount or a link.
+///
+/// # Errors
+/// One of these entries cannot be deleted.
+pub fn delete_entries(folder: &Path, is_own: fn(&str) -> bool) -> Result<()> {
+    entries(folder).iter().filter(|path| is_own(name(path))).try_for_each(|path| delete_unmounted(path))?;
+    let _ = fs::remove_dir(folder);
+    Ok(())
+}
+
 fn delete(path: &Path, mounts: &MountTable) -> Result<()> {
     if mounts.has(path) {
         tracing::warn!("{} is a mount, and stays with its data", path.display());

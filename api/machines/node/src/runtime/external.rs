@@ -80,7 +80,8 @@ pub async fn detach(endpoint: &RuntimeEndpoint) -> Result<()> {
     remove_network()
 }
 
-fn remove_network() -> Result<()> {
+/// Deletes the node's network from the runtime's configuration.
+pub fn remove_network() -> Result<()> {
     let file = Path::new(NETWORK_FOLDER).join(NETWORK_NAME);
     match std::fs::remove_file(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

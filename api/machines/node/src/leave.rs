@@ -95,13 +95,8 @@ fn open(layout: &NodeLayout) -> Result<std::fs::File> {
 async fn end_pods(programs: Option<&NodePrograms>, layout: &NodeLayout, is_graceful: bool) -> Result<()> {
     let places = Places::of(&layout.folder);
     if let Some(endpoint) = external::choose(layout, None)? {
-        if is_graceful {
-            shutdown::stop_pods(layout, &[]).await?;
-        } else if endpoint.ping().await.is_ok() {
-            external::detach(&endpoint).await?;
-        } else {
-            external::remove_network()?;
-        }
+        external::ensure_no_kubelet(&endpoint)?;
+        if is_graceful { shutdown::stop_pods(layout, &[]).await? } else { external::detach(&endpoint).await? }
     } else if let Some(programs) = programs
         && places.has_containers()?
     {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use kelson_kube::{Gateway, User};
 use kelson_node::discovery::ClusterInfo;
 use kelson_raft::{Member, Node};
-use kelson_wire::kube::{Client, Transport};
+use kelson_wire::kube::{Client, Https, Kubeconfig, Transport};
 use tokio::sync::watch;
 
 use crate::VERSION;
 use crate::backup::BackupHandle;
 use crate::credentials::{Credentials, MASTERS};
+use crate::key_management::applied::AppliedKeys;
 use crate::keys::ClusterKeys;
 use crate::kubernetes_version::ComponentFeatures;
 use crate::options::ServerOptions;
@@ -30,6 +31,7 @@ pub struct ServerContext {
     pub records: Records,
     pub credentials: watch::Receiver<Arc<Credentials>>,
     pub gateway: Gateway,
+    pub account_keys: AppliedKeys,
     pub features: ComponentFeatures,
     pub backups: BackupHandle,
     pub scheduler: kelson_scheduler::Settings,
@@ -50,6 +52,19 @@ impl ServerContext {
     /// A client with [`ServerContext::transport`].
     pub fn admin(&self) -> Client {
         Client::new(self.transport(), "kelson-server")
+    }
+
+    /// Calls to the server at `url`, as an administrator.
+    pub fn connect(&self, url: &str) -> anyhow::Result<Https> {
+        let credentials = self.credentials.borrow().clone();
+        let config = Kubeconfig {
+            server: url.into(),
+            certificate_authority: credentials.keys.bundle(|set| &set.cluster).into(),
+            client_certificate: credentials.admin.certificate.clone().into(),
+            client_key: credentials.admin.key.clone().into(),
+            ..Kubeconfig::default()
+        };
+        Https::new(&config).map_err(anyhow::Error::from_boxed)
     }
 
     /// What nodes learn about the cluster.

@@ -26,6 +26,7 @@ from pathlib import Path
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from ha_dual_stack import DualStack
 from ha_ingress import Ingress
 from ha_keys import (
     a_revocation_of_the_service_account_key,
@@ -41,6 +42,7 @@ MAX_OUTAGE_SECONDS = 5
 WRITES_DURING_FAULT = 20
 # By their names for `--without`.
 FEATURES: dict[str, Feature] = {
+    "dual-stack": DualStack(),
     "ingress": Ingress(),
     "upgrade": ClusterUpgrade(),
 }

@@ -37,6 +37,8 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
         name: options.name.clone(),
         peer_url: peer_url(options.peer_address()),
         is_joining: false,
+        is_moving: false,
+        is_routed: false,
         has_store: false,
         disabled: options.disabled.clone(),
     })
@@ -86,11 +88,13 @@ impl<'a> Sponsor<'a> {
         options.data_dir.check_no_imported_ca()?;
         let (mut record, response) = while_unavailable(PATIENCE, stop, || self.add_learner(options)).await?;
         record.store_id = response.store_id;
-        let save = || {
-            options.data_dir.save_keys(&ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?)?;
+        let saving = async {
+            let keys = ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?;
+            options.check_node(&keys.settings).await?;
+            options.data_dir.save_keys(&keys)?;
             options.data_dir.save_member(&record)
         };
-        if let Err(error) = save() {
+        if let Err(error) = saving.await {
             let _ = self.withdraw(record.id).await;
             options.data_dir.forget_cluster()?;
             return Err(error);

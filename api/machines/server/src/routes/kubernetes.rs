@@ -62,7 +62,7 @@ pub async fn move_to(context: &ServerContext, version: &str) -> Result<(), Refus
     let wanted: KubernetesVersion = version.parse().map_err(refused)?;
     for member in context.node.members() {
         let ask = async {
-            let server = member.client_urls.first().and_then(|url| status::connect(context, url));
+            let server = member.client_urls.first().and_then(|url| context.connect(url).ok());
             let server = server.context("it has not finished joining")?;
             let request = Request::get(format!("{KUBERNETES_PATH}/{wanted}")).body(Bytes::new())?;
             timeout(PROBE_TIMEOUT, protocol::call::<()>(&server, request)).await?

@@ -162,7 +162,9 @@ def an_upgrade_stops_at_a_failing_unit_and_continues(site: Site) -> None:
     assert "nothing to upgrade" in site.upgrade(*flags)
     assert f'"v{site.options.to_kubernetes}' in site.kubectl("get", "--raw=/version")
     if site.options.previous:
-        site.kelson("server", "upgrade", f"--kubeconfig={site.kubeconfig}", *site.options.previous, fails_with="go back")
+        site.kelson(
+            "server", "upgrade", f"--kubeconfig={site.kubeconfig}", *site.options.previous, fails_with="go back"
+        )
 
 
 def the_cluster_grows_to_three_masters(site: Site) -> None:

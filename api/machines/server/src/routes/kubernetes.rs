@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::refusal::Refusal;
-use super::status::{self, PROBE_TIMEOUT};
+use super::status::PROBE_TIMEOUT;
 use crate::context::{ServerContext, member_name};
 use crate::protocol::{self, KUBERNETES_PATH};
 

@@ -1,4 +1,4 @@
-"""`kelson server upgrade` through Debian's sshd, with an accident in each run but the last.
+"""`kelson server upgrade` through Debian's sshd, with accidents at which it must stop.
 
 The machines have no systemd: the restart command asks this driver. The package has a link to the build, so that no
 large copy competes with the writers. deployment.py has systemd and the real packages.
@@ -54,7 +54,9 @@ class Upgrader:
         self.gated.write_text(f'{self.access.config.read_text()}Match exec "{wait}"\n')
         self.command = [cluster.options.kelson, "server", "upgrade", pack(cluster.options.kelson, cluster.scratch)]
         self.command += [f"--restart-command={RESTART}", "--ssh-user=root"]
-        self.command.append(f"--kubeconfig={cluster.leader().path(f'{SERVER}/admin.kubeconfig')}")
+        self.api_server = cluster.leader()
+        self.command.append(f"--kubeconfig={self.api_server.path(f'{SERVER}/admin.kubeconfig')}")
+        self.command.append(f"--server=https://{self.api_server.address}:6443")
         self.restarted: list[Machine] = []
         self.starts_services = True
 
@@ -94,16 +96,16 @@ class Upgrader:
 
         poll(has_ended, "the end of the upgrade", UPGRADE_SECONDS)
         output = self.log.read_text()
-        with self.log.with_stem("upgrades").open("a") as log:
-            log.write(f"{output}\n")
+        with self.log.with_stem("upgrades").open("a") as history:
+            history.write(f"{output}\n")
         assert self.process.returncode == status and not self.gate.exists(), output
         return output
 
-    def refusal(self, *flags: str) -> str:
+    def refuses(self, reason: str, *flags: str) -> None:
         command = [*self.command, f"--ssh-config={self.access.config}", *flags]
         result = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
         assert result.returncode == 1 and "nothing was changed" in result.stderr, result
-        return result.stderr
+        assert reason in result.stderr, result.stderr
 
 
 def cordoned(cluster: Cluster) -> set[str]:
@@ -112,9 +114,10 @@ def cordoned(cluster: Cluster) -> set[str]:
 
 
 def checks_change_nothing(upgrader: Upgrader) -> None:
-    assert "default/forbidden again" in upgrader.refusal()
-    assert "is another machine" in upgrader.refusal(f"--host=worker-1={upgrader.machines[0].address}")
-    assert "is no worker" in upgrader.refusal("--skip=server-1")
+    upgrader.refuses("default/forbidden again")
+    upgrader.refuses("is another machine", f"--host=worker-1={upgrader.machines[0].address}")
+    upgrader.refuses("is another machine", f"--host=server-3={upgrader.machines[1].address}")
+    upgrader.refuses("is no worker", "--skip=server-1")
     assert upgrader.run(0, "--dry-run").count("pending") == len(upgrader.machines)
     assert not any(machine.path("/var/lib/kelson-install").exists() for machine in upgrader.machines)
     assert not upgrader.restarted and not cordoned(upgrader.cluster)
@@ -122,13 +125,13 @@ def checks_change_nothing(upgrader: Upgrader) -> None:
 
 def no_server_restarts_while_another_is_away(upgrader: Upgrader) -> None:
     cluster = upgrader.cluster
-    lost = []
+    lost: list[Machine] = []
 
     def stop_another() -> None:
-        assert "another upgrade" in upgrader.refusal()
+        upgrader.refuses("another upgrade")
         begun = upgrader.log.read_text()
         lost.extend(server for server in cluster.servers if f"{server.name}: preparing" not in begun)
-        lost[:] = [server for server in lost if str(server.path("/")) not in upgrader.command[-1]]
+        lost.remove(upgrader.api_server)
         assert cluster.services[lost[-1].name].stop() == 0
 
     output = upgrader.run(1, "--ready-timeout=15s", at="preparing", accident=stop_another)
@@ -175,6 +178,16 @@ def a_cordon_of_the_user_stays(upgrader: Upgrader) -> None:
     upgrader.cluster.kubectl("uncordon", "worker-2")
 
 
+def evicted_pods_are_waited_for(upgrader: Upgrader) -> None:
+    """A taint keeps the web server from its only node."""
+    kubectl = upgrader.cluster.kubectl
+    kubectl("rollout", "status", "deployment/web")
+    kubectl("taint", "node", "worker-1", "away:NoSchedule")
+    next(one for one in upgrader.machines if one.name == "worker-1").run("rm", "/var/lib/kelson-install/kelson")
+    assert "has 0 ready pods, and had 1" in upgrader.run(1, "--ready-timeout=60s")
+    kubectl("taint", "node", "worker-1", "away-")
+
+
 @moves_pods
 def a_cluster_upgrade(cluster: Cluster, _: Writer) -> None:
     bare = [pod for pod in cluster.kubectl.get("pods")["items"] if "ownerReferences" not in pod["metadata"]]
@@ -184,6 +197,7 @@ def a_cluster_upgrade(cluster: Cluster, _: Writer) -> None:
     a_server_that_does_not_return_stops_it(upgrader)
     a_budget_stops_it(upgrader)
     a_cordon_of_the_user_stays(upgrader)
+    evicted_pods_are_waited_for(upgrader)
 
     cluster.kelson = cluster.options.kelson
     for service in cluster.services.values():

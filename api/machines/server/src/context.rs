@@ -13,7 +13,7 @@ use crate::backup::BackupHandle;
 use crate::credentials::{Credentials, MASTERS};
 use crate::key_management::applied::AppliedKeys;
 use crate::keys::ClusterKeys;
-use crate::kubernetes_version::ComponentFeatures;
+use crate::kubernetes_version::{ComponentFeatures, FeaturesOfMinor};
 use crate::options::ServerOptions;
 use crate::records::Records;
 
@@ -33,6 +33,7 @@ pub struct ServerContext {
     pub gateway: Gateway,
     pub account_keys: AppliedKeys,
     pub features: ComponentFeatures,
+    pub features_of_minor: FeaturesOfMinor,
     pub backups: BackupHandle,
     pub scheduler: kelson_scheduler::Settings,
     pub scheduler_metrics: Arc<kelson_scheduler::Metrics>,

@@ -94,6 +94,10 @@ impl Routes {
                 self.require_secret(&request)?;
                 json(&members::add(context, &read_body(request).await?).await?)
             }
+            (Method::PUT, JOIN_PATH, Some(id)) => {
+                self.require_secret(&request)?;
+                json(&members::relocate(context, id, read_body(request).await?).await?)
+            }
             (Method::DELETE, JOIN_PATH, Some(id)) => {
                 self.require_secret(&request)?;
                 json(&members::withdraw(context, id).await?)
@@ -111,6 +115,10 @@ impl Routes {
             (Method::GET, KUBERNETES_PATH, None) => {
                 require(user, MASTERS)?;
                 json(&kubernetes::versions(context).await?)
+            }
+            (Method::GET, KUBERNETES_PATH, Some(version)) => {
+                require(user, MASTERS)?;
+                json(&kubernetes::check(context, version)?)
             }
             (Method::POST, KUBERNETES_PATH, Some(version)) => {
                 let user = &require(user, MASTERS)?.name;

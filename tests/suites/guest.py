@@ -49,7 +49,7 @@ def section(heading: str) -> str:
 def as_administrator(text: str, folder: str = "~") -> str:
     """Returns a script that runs the commands of a tutorial as a user with sudo."""
     script = f"cd {folder}; export KUBECONFIG=~/kelson.kubeconfig\n{blocks(text, 'sh')}"
-    return f"timeout {WAIT_SECONDS - 30} runuser -u admin -- bash -euo pipefail -c {shlex.quote(script)}"
+    return f"runuser -u admin -- bash -euo pipefail -c {shlex.quote(script)}"
 
 
 class Server(Guest):
@@ -74,6 +74,8 @@ class Server(Guest):
         self.follow(section("Run a pod with a volume"))
         self.connect()
         self.until_served("hello\n")
+        # Later starts must find the images in containerd, like pulled ones.
+        self.run("rm /etc/kelson/server.yaml")
 
     def connect(self) -> None:
         """Sets up a kubectl on the host, where it is much cheaper, with the credentials from the installation."""
@@ -181,12 +183,15 @@ def the_last_release_runs_a_pod(server: Server) -> None:
 
 
 def an_upgrade_keeps_the_volume(server: Server) -> None:
+    process = server.run("pgrep --oldest httpd")
     # Builds between two releases have the version of the earlier one.
     server.run("mount -r /dev/vdb /media; apt install -y --reinstall /media/current/*.deb; umount /media")
     server.run("""while systemctl list-jobs | grep kelson || ! pgrep -x kubelet; do sleep 5; done
         test /proc/$(systemctl show --value -p MainPID kelson-server)/exe -ef /usr/bin/kelson
         test /proc/$(pgrep -x kubelet)/exe -ef /usr/lib/kelson/bin/kubelet""")
     server.until_served("hello\n")
+    assert server.run("pgrep --oldest httpd") == process
+    server.check_standard_places()
 
 
 def the_upgraded_machine_reboots(server: Server) -> None:

@@ -26,7 +26,13 @@ from pathlib import Path
 import web_application
 from control_plane import is_isolated, poll, restart_isolated
 from ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
+from ha_dual_stack import DualStack
 from ha_ingress import Ingress
+from ha_keys import (
+    a_revocation_of_the_service_account_key,
+    a_rotation_of_the_service_account_key,
+    a_rotation_to_a_custom_ca,
+)
 from ha_upgrade import ClusterUpgrade
 from machines import NETWORKS, Machine
 from web_application import SETTLE_SECONDS
@@ -36,6 +42,7 @@ MAX_OUTAGE_SECONDS = 5
 WRITES_DURING_FAULT = 20
 # By their names for `--without`.
 FEATURES: dict[str, Feature] = {
+    "dual-stack": DualStack(),
     "ingress": Ingress(),
     "upgrade": ClusterUpgrade(),
 }
@@ -148,6 +155,10 @@ STEPS: list[Step] = [
     a_rotation_of_the_ca,
     a_rotation_of_the_encryption_key,
     a_rolling_upgrade,
+    # The build before the upgrade may lack these.
+    a_rotation_of_the_service_account_key,
+    a_revocation_of_the_service_account_key,
+    a_rotation_to_a_custom_ca,
 ]
 
 

@@ -113,8 +113,8 @@ impl RealNode {
             let held = layout.folder.exists().then(|| layout.lock()).transpose()?;
             self.machine.further.second = self.machine.further.second.or(overrides.ipv6_address.map(IpAddr::V6));
             if let Some(Membership { info, .. }) = &membership {
-                let is_member = Membership::load(layout).is_some();
-                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, is_member);
+                let recorded = layout.recorded_addresses();
+                let adopting = network::families::adopt(&mut self.machine, &self.programs, info, &recorded);
                 let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
             }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
@@ -230,6 +230,7 @@ impl RealNode {
         ready: oneshot::Sender<()>,
     ) -> Result<()> {
         network::prepare(&self.machine.families())?;
+        self.layout.record_addresses(&self.machine);
         if let Some(follower) = &follower {
             follower.membership.save(&self.layout)?;
         }
@@ -316,6 +317,7 @@ impl RealNode {
     async fn import_images(&self) -> Result<()> {
         let runtime = ContainerRuntime::new(&self.programs, &self.layout);
         runtime.started().await?;
+        let before = runtime.call(&["images", "list", "--quiet"]).await?;
         let packed = self.layout.folder.join("pause.tar");
         update_private(&packed, image::pause()?)?;
         runtime.import(&packed).await?;
@@ -331,15 +333,14 @@ impl RealNode {
             runtime.import(&packed).await?;
             std::fs::remove_file(packed)?;
         }
-        if self.is_permanent() {
+        if self.is_permanent() && runtime.call(&["images", "list", "--quiet"]).await? != before {
             let images = std::fs::File::open(self.layout.folder.join("containerd"))?;
             tokio::task::spawn_blocking(move || rustix::fs::syncfs(images)).await??;
         }
         Ok(())
     }
 
-    /// Whether the node's images must outlast a power cut. The nodes of tests and of `kelson dev` do not manage their
-    /// disk, and do not wait for it.
+    /// Whether the node's images must outlast a power cut. VMs and `kelson dev` share the disk, and do not wait.
     fn is_permanent(&self) -> bool {
         self.settings.frees_disk
     }

@@ -37,10 +37,12 @@ impl Worker {
         ensure!(!settings.volume_dir.as_ref().is_some_and(is_inside), "--volume-dir must be outside of the data dir");
         crate::leave::check_unused(&layout)?;
         let mut findings = checks::basics(&programs, &layout.folder);
+        let field = "containerRuntimeEndpoint";
         if let Some(endpoint) = &programs.endpoint {
             ensure!(images.is_empty(), "--image cannot import into {endpoint}: use `docker load` or `podman load`");
-            let field = "containerRuntimeEndpoint";
             ensure!(!settings.kubelet.contains_key(field), "remove {field} from --kubelet-config");
+        } else if settings.kubelet.contains_key(field) {
+            tracing::warn!("the node cannot stop or remove the pods of {field}: use --container-runtime-endpoint");
         }
         // A node that has run waits for its runtime.
         if !layout.has_node() {
@@ -61,6 +63,15 @@ impl Worker {
     pub fn check(&self, disabled: &[String]) -> Result<()> {
         let features = NodeFeatures::of(&ClusterInfo { disabled: disabled.to_vec(), ..ClusterInfo::default() });
         checks::require(checks::of_features(&self.0.programs, &self.0.layout.folder, &features))
+    }
+
+    /// Checks that the machine and its flags suit the IP families of a cluster with these pod ranges.
+    ///
+    /// # Errors
+    /// Names what the machine lacks, with its remedy.
+    pub async fn check_families(mut self, cluster_cidr: &str, disabled: &[String]) -> Result<()> {
+        let info = ClusterInfo { cluster_cidr: cluster_cidr.into(), disabled: disabled.to_vec(), ..Default::default() };
+        crate::network::families::adopt(&mut self.0.machine, &self.0.programs, &info, &[]).await
     }
 
     /// The node, for a cluster whose server, CA and bootstrap token are known.

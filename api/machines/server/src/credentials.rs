@@ -31,7 +31,7 @@ const API_NAMES: [&str; 7] = [
 /// The certificates of one renewal, and the keys that they were made of.
 pub struct Credentials {
     pub keys: Arc<ClusterKeys>,
-    /// Of the API server, followed by the cross-signed CAs.
+    /// Of the API server, followed by the intermediate and the cross-signed CAs.
     pub serving: Identity,
     pub kubelet_client: Identity,
     pub proxy_client: Identity,
@@ -40,6 +40,8 @@ pub struct Credentials {
     issued: [SystemTime; 3],
     /// The first end among them.
     pub expires: SystemTime,
+    /// The address of the second family in `serving`. It can come after the start, and can change.
+    second_address: Option<IpAddr>,
 }
 
 /// The certificates that are in files. They outlast a restart, so that a start needs no free disk space.
@@ -91,7 +93,7 @@ impl StoredCredentials {
         let store = keep_or_sign(&keys.signers.store, member, read_store_identity(dir))?;
         let admin = keep_or_sign(&keys.signers.cluster, client("kubernetes-admin", Some(MASTERS)), read_admin(dir))?;
 
-        let bundle = keys.bundle(|set| &set.cluster);
+        let bundle = keys.server_bundle();
         dir.save_keys(keys)?;
         write(&dir.store_bundle(), &keys.bundle(|set| &set.store))?;
         write(&dir.store_identity(), &format!("{}{}", store.identity.certificate, store.identity.key))?;
@@ -137,9 +139,9 @@ impl Credentials {
         let StoredCredentials { store, admin } =
             StoredCredentials::update(&options.data_dir, &keys, &spec, reuse, now)?;
 
+        let second_address = keys.settings.second_address();
         let addresses = [keys.settings.service_address(1), options.advertise, options.bind];
-        let addresses =
-            addresses.into_iter().chain(keys.settings.second_address()).filter(|address| !address.is_unspecified());
+        let addresses = addresses.into_iter().chain(second_address).filter(|address| !address.is_unspecified());
         let mut hosts = Vec::from(API_NAMES.map(String::from));
         hosts.extend(addresses.map(|address| address.to_string()).chain([options.name.clone()]));
         hosts.extend(options.tls_sans.iter().cloned());
@@ -149,6 +151,8 @@ impl Credentials {
         let signers = &keys.signers;
         let mut serving =
             signers.cluster.sign(LeafSpec { name: "kube-apiserver", hosts, ..LeafSpec::default() }, now, life)?;
+        // OpenSSL follows only the first issuer that fits, so the way to a custom root comes first.
+        serving.certificate.extend(signers.cluster.intermediates());
         serving.certificate.push_str(&keys.cross_signed.concat());
 
         Ok(Credentials {
@@ -158,6 +162,7 @@ impl Credentials {
             issued: [now, store.issued, admin.issued],
             expires: (now + life).min(store.issued + store.life).min(admin.issued + admin.life),
             admin: admin.identity,
+            second_address,
             keys,
         })
     }
@@ -181,7 +186,8 @@ pub async fn keep_fresh(
     loop {
         let wanted = keys.borrow_and_update().clone();
         let present = current.borrow().clone();
-        if wanted != present.keys || present.are_due(options.certificate_lifetime, SystemTime::now()) {
+        let has_moved = wanted.settings.second_address().is_some_and(|now| Some(now) != present.second_address);
+        if wanted != present.keys || has_moved || present.are_due(options.certificate_lifetime, SystemTime::now()) {
             let options = options.clone();
             let renew = move || {
                 let now = SystemTime::now();

@@ -37,6 +37,8 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
         name: options.name.clone(),
         peer_url: peer_url(options.peer_address()),
         is_joining: false,
+        is_moving: false,
+        is_routed: false,
         has_store: false,
         disabled: options.disabled.clone(),
     })
@@ -46,8 +48,10 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
 pub fn found(options: &ServerOptions) -> Result<MemberRecord> {
     options.data_dir.check_no_token()?;
     let record = new_record(options)?;
-    options.data_dir.save_keys(&ClusterKeys::generate(options.new_settings()?, SystemTime::now())?)?;
+    let keys = ClusterKeys::generate(options.new_settings()?, SystemTime::now())?;
+    options.data_dir.save_keys(&options.data_dir.add_imported_ca(keys)?)?;
     options.data_dir.save_member(&record)?;
+    options.data_dir.delete_imported_ca();
     Ok(record)
 }
 
@@ -81,13 +85,16 @@ impl<'a> Sponsor<'a> {
     /// Adds this server as a learner, and writes the keys and its record. After an error neither the cluster nor the
     /// directory has anything of it; a learner that cannot be withdrawn is removed by the leader.
     pub async fn join(&self, options: &ServerOptions, stop: &CancellationToken) -> Result<MemberRecord> {
+        options.data_dir.check_no_imported_ca()?;
         let (mut record, response) = while_unavailable(PATIENCE, stop, || self.add_learner(options)).await?;
         record.store_id = response.store_id;
-        let save = || {
-            options.data_dir.save_keys(&ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?)?;
+        let saving = async {
+            let keys = ClusterKeys::unseal(&STANDARD.decode(&response.sealed_keys)?, self.secret)?;
+            options.check_node(&keys.settings).await?;
+            options.data_dir.save_keys(&keys)?;
             options.data_dir.save_member(&record)
         };
-        if let Err(error) = save() {
+        if let Err(error) = saving.await {
             let _ = self.withdraw(record.id).await;
             options.data_dir.forget_cluster()?;
             return Err(error);

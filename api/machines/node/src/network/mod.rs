@@ -1,6 +1,7 @@
 //! The pod network of a machine: settings of the kernel, and the ways to the pods of other nodes.
 
 pub mod addresses;
+mod docker;
 pub mod families;
 mod forwarding;
 mod links;
@@ -61,13 +62,25 @@ pub fn prepare(families: &[IpFamily]) -> Result<()> {
 /// Removes the rules of Services and pods, the routes and the links. Their addresses may mean another machine later.
 pub async fn remove(programs: &NodePrograms) {
     let cleaned = programs.run("kube-proxy", &["--cleanup"], "").await.map(drop);
-    for result in [cleaned, nat::remove(programs).await, links::remove(programs).await] {
+    let closed = docker::accept_pods(programs, false).await;
+    for result in [cleaned, closed, nat::remove(programs).await, links::remove(programs).await] {
         if let Err(error) = result {
             tracing::warn!("a part of the pod network remains: {error:#}");
         }
     }
     // There is no bridge if the node ran no pod.
     let _ = programs.run("ip", &["link", "delete", BRIDGE], "").await;
+}
+
+/// Leaves the NAT of the node's ranges to the user's network plugin.
+///
+/// # Errors
+/// `iptables` fails.
+pub async fn remove_nat(programs: &NodePrograms, families: &[IpFamily]) -> Result<()> {
+    for family in families {
+        nat::remove_range_rules(programs, family.choose("iptables", "ip6tables")).await?;
+    }
+    Ok(())
 }
 
 /// Keeps a way without NAT to the pods of each other node. `port` is that of VXLAN, if the node uses it.
@@ -91,6 +104,7 @@ pub async fn keep(
             let translated = write_nat(&programs, plan, masquerades_ipv6).await;
             let result = translated.and(links::apply(&programs, plan).await);
             let result = result.and(files::refresh_network(&layout, &plan.ranges));
+            let result = result.and(docker::accept_pods(&programs, true).await);
             let result = result.and(external::publish_network(&layout, &plan.ranges));
             next_at = Instant::now() + if result.is_ok() { RESYNC } else { KEEP_ALIVE };
             // A node that joins lacks its annotations for a moment, so only a failure that repeats is reported, once.

@@ -1,5 +1,6 @@
 //! `/kelson/v1/` on the API port: which client may call what.
 
+mod keys;
 mod kubernetes;
 mod members;
 mod nodes;
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_kube::{Extension, User};
-use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, TIME_HEADER, TUNNEL_PATH};
+use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterResponse, TIME_HEADER, TUNNEL_PATH};
 use kelson_node::password::NODES_PATH;
 use kelson_node::tunnel::TunnelServer;
 use kelson_wire::kube::{Body, timestamp};
@@ -23,6 +24,8 @@ use subtle::ConstantTimeEq;
 
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::credentials::MASTERS;
+use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
+use crate::key_management::status::own_uses;
 use crate::protocol::{
     BACKUPS_PATH, JOIN_PATH, KUBERNETES_PATH, MAX_BODY_BYTES, METRICS_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER,
     SERVERS_PATH, TIMEOUT,
@@ -69,7 +72,10 @@ impl Routes {
                 bundle.headers_mut().insert(TIME_HEADER, timestamp::to_unix(SystemTime::now()).0.into());
                 Ok(bundle)
             }
-            (Method::GET, CLUSTER_PATH, None) => require(user, AUTHENTICATED).and_then(|_| json(&context.info())),
+            (Method::GET, CLUSTER_PATH, None) => {
+                require(user, AUTHENTICATED)?;
+                json(&ClusterResponse::new(context.info(), context.keys().announced_key()?))
+            }
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
                 let user = require(user, "system:nodes")?;
                 let node = user.name.strip_prefix("system:node:");
@@ -87,6 +93,10 @@ impl Routes {
             (Method::POST, JOIN_PATH, None) => {
                 self.require_secret(&request)?;
                 json(&members::add(context, &read_body(request).await?).await?)
+            }
+            (Method::PUT, JOIN_PATH, Some(id)) => {
+                self.require_secret(&request)?;
+                json(&members::relocate(context, id, read_body(request).await?).await?)
             }
             (Method::DELETE, JOIN_PATH, Some(id)) => {
                 self.require_secret(&request)?;
@@ -106,6 +116,10 @@ impl Routes {
                 require(user, MASTERS)?;
                 json(&kubernetes::versions(context).await?)
             }
+            (Method::GET, KUBERNETES_PATH, Some(version)) => {
+                require(user, MASTERS)?;
+                json(&kubernetes::check(context, version)?)
+            }
             (Method::POST, KUBERNETES_PATH, Some(version)) => {
                 let user = &require(user, MASTERS)?.name;
                 kubernetes::move_to(context, version).await?;
@@ -120,6 +134,15 @@ impl Routes {
                 let made = tokio::time::timeout(BACKUP_WAIT, context.backups.back_up()).await.map_err(slow)?;
                 json(&made.map_err(failed)?)
             }
+            (Method::GET, KEYS_PATH, None) => {
+                require(user, MASTERS)?;
+                json(&keys::status(context).await?)
+            }
+            (Method::POST, KEYS_PATH, None) => {
+                let user = &require(user, MASTERS)?.name;
+                json(&keys::change(context, user, read_body(request).await?).await?)
+            }
+            (Method::GET, KEY_USES_PATH, None) => require(user, MASTERS).and_then(|_| json(&own_uses(context))),
             (Method::GET, ROTATION_PATH, None) => {
                 require(user, MASTERS)?;
                 json(&status::rotation(context).await?)

@@ -80,8 +80,9 @@ pub async fn add_replica(client: &Client, name: &str) -> Result<()> {
     let deployment: Value = client.get(&Gvr::DEPLOYMENTS, "kube-system", name).await?;
     if Deployment::of(&deployment).spec().replicas() == Some(1) && !owners::is_edited(&deployment, "/f:spec/f:replicas")
     {
+        // The subresource `scale` records its client only if the field has a manager, which this request gives it.
         let patch = json!({"spec": {"replicas": 2}});
-        client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", name, "scale", PatchKind::Merge, &patch).await?;
+        client.patch::<Value>(&Gvr::DEPLOYMENTS, "kube-system", name, "", PatchKind::Merge, &patch).await?;
     }
     Ok(())
 }

@@ -4,6 +4,7 @@
 import itertools
 import json
 import os
+import shutil
 from pathlib import Path
 
 import two_nodes
@@ -17,11 +18,20 @@ SOCKET = "/run/cri-dockerd.sock"
 ENDPOINT = f"--container-runtime-endpoint=unix://{SOCKET}"
 NETWORKS = "/etc/cni/net.d"
 PAUSE = "kelson.test/pause:1"
+# A negative OOM score needs CAP_SYS_RESOURCE, which a test in a container lacks. Docker has no option to do without.
+RUNC = f"""#!/bin/sh
+for argument; do
+  [ "$previous" != --bundle ] || sed -i 's/,"oomScoreAdj":-[0-9]*//' "$argument/config.json"
+  previous=$argument
+done
+exec {shutil.which("runc")} "$@"
+"""
 
 
 def moby(cluster: TwoNodes, *command: str | Path) -> list[str | Path]:
     """The caller's environment could name another daemon."""
-    return ["env", "--ignore-environment", "HOME=/run", f"PATH={cluster.options.moby}:{os.environ['PATH']}", *command]
+    folders = f"{cluster.scratch}:{cluster.options.moby}:{os.environ['PATH']}"
+    return ["env", "--ignore-environment", "HOME=/run", f"PATH={folders}", *command]
 
 
 def docker(cluster: TwoNodes, machine: Machine, *arguments: str | Path) -> str:
@@ -48,6 +58,8 @@ def refusal(machine: Machine, *command: str | Path) -> str:
 
 
 def docker_runs_a_container_of_its_own(cluster: TwoNodes) -> None:
+    (cluster.scratch / "runc").write_text(RUNC)
+    (cluster.scratch / "runc").chmod(0o755)
     pause = cluster.pack(PAUSE, "--arg=-c", "--arg=trap exit TERM; sleep 1000d & wait")
     for machine in cluster.machines:
         machine.run("mkdir", "/run/etc", "/run/etc-work")
@@ -149,6 +161,7 @@ def a_node_without_its_runtime_changes_to_containerd(cluster: TwoNodes) -> None:
     cluster.services["server-cri-dockerd"].stop()
     server.run(cluster.kelson, "node", "leave", "--data-dir=/var/lib/kelson/server/node", cluster.programs)
     cluster.start(server, f"--image={cluster.shell}")
+    cluster.kubectl("delete", "node/server")
     cluster.add_pod("moved", server)
     cluster.wait_for_pods()
     cluster.kubectl.until("containerd://", "get", "node/server", "--output=wide")

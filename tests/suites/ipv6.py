@@ -73,6 +73,7 @@ class Cluster:
         token = self.server.run(self.options.kelson, "server", "token").strip()
         self.server_join = ["server", "--no-node", f"--join={self.url}", f"--token={token}"]
         self.start(self.worker, *self.node_join)
+        self.kubectl.until(" Ready", "get", "node", "server")
         self.traffic = Traffic(self.kubectl, [self.worker, self.server], self.families)
         self.traffic.deploy()
 

@@ -44,7 +44,7 @@ enum ServerCommand {
         #[arg(value_name = "NAME")]
         server: String,
     },
-    /// Show the CA and the keys of service accounts, and who still needs an earlier key.
+    /// Show the CA and the keys of service accounts, and what still needs an earlier key.
     Keys {
         #[arg(long, short = 'o', value_enum, default_value_t)]
         output: OutputFormat,

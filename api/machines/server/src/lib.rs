@@ -6,7 +6,7 @@
 //! | `identity`, `relocation`, `removal` | the name and the address of the last start; a new address; the end |
 //! | `ranges` | the address ranges of pods and Services, and their IP families |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
-//! | `key_management` | the commands for service account keys and a custom CA; who needs an earlier key |
+//! | `key_management` | the commands for service account keys and a custom CA; the holders of earlier keys |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
 //! | `credentials`, `api_server`, `repair` | this server's certificates, their renewal, their use, and their repair |
 //! | `leader` | what only the store's leader runs: controllers, scheduler, promotions, rotations |

@@ -1,4 +1,4 @@
-//! Which keys the cluster has, and who still needs the earlier ones.
+//! Which keys the cluster has, and the holders of the earlier ones.
 
 use std::time::Duration;
 

@@ -118,11 +118,12 @@ async fn add_vxlan(programs: &NodePrograms, plan: &NetworkPlan, endpoint: VxlanE
     let mut options = format!("id {VNI} local {address} dstport {port} nolearning");
     if address.is_ipv4() {
         // A range of source ports must have two, and some kernels use its end as well. The rule moves those packets to
-        // the first port. It could not correct an outer checksum, which only IPv4 may omit.
+        // the first port. It could not correct an outer checksum, which only IPv4 may omit. nftables adjusts even an
+        // omitted one unless the inner checksum is offloaded, so the rule clears it again.
         let end = port.saturating_add(1);
         chains += &format!(
             "chain output {{\n type filter hook output priority raw;\n \
-             udp sport {end} {VNI_FIELD} {VNI} udp sport set {port}\n}}\n"
+             udp sport {end} {VNI_FIELD} {VNI} udp sport set {port} udp checksum set 0\n}}\n"
         );
         options += &format!(" srcport {port} {end} noudpcsum");
     }

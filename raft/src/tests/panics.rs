@@ -97,7 +97,9 @@ async fn a_panic_while_the_log_is_written_or_applied_aborts_the_process() {
         return panic_in(&part).await;
     }
     for part in ["log", "state"] {
-        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+        // A test of another architecture needs its emulator again.
+        let mut child = std::process::Command::new("sh");
+        child.args(["-c", r#"exec $EMULATOR "$0" "$@""#]).arg(std::env::current_exe().unwrap());
         child.arg("a_panic_while_the_log_is_written_or_applied").env(VARIABLE, part);
         let output = child.output().unwrap();
         assert_eq!(output.status.signal(), Some(Signal::ABORT.as_raw()), "{part}: {output:?}");

@@ -84,7 +84,7 @@ impl EncodedEvents {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::sync::Arc;
     use std::time::Instant;
 
@@ -95,7 +95,7 @@ mod tests {
     use crate::registry::find;
     use crate::status::StatusError;
 
-    fn event() -> Event {
+    pub(crate) fn event() -> Event {
         let key = "/registry/pods/a/b".into();
         let value = r#"{"metadata":{}}"#.into();
         let object = Object { key, value, mod_revision: 1, create_revision: 1, lease: 0 };

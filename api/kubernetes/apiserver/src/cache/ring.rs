@@ -145,3 +145,23 @@ impl Ring {
         self.wake.subscribe()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::encoded_events::tests::event;
+    use super::*;
+
+    #[test]
+    fn a_steady_load_has_a_steady_history() {
+        let first = event();
+        for (period, kept) in [(1, MAX_AGE.as_secs() as usize + 1), (3_600, MIN_EVENTS)] {
+            let mut ring = Ring::default();
+            let mut dropped = Vec::new();
+            for number in 0..1_000 {
+                let arrived = first.arrived + Duration::from_secs(number * period);
+                ring.push(Arc::new(Event { arrived, ..first.clone() }), &mut dropped);
+            }
+            assert_eq!((ring.events.len(), dropped.len()), (kept, 1_000 - kept));
+        }
+    }
+}

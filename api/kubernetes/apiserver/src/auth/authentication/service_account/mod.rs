@@ -169,7 +169,7 @@ impl ServiceAccountTokens {
         Ok(())
     }
 
-    /// Who was accepted with a token of another key than the signer's, and how long ago.
+    /// The users that were accepted with a token of another key than the signer's, and how long ago.
     pub fn users_of_other_keys(&self) -> Vec<(String, Duration)> {
         self.own.read().users_of_other_keys.lock().iter().map(|(user, used)| (user.clone(), used.elapsed())).collect()
     }

@@ -59,7 +59,7 @@ class Cluster:
         self.power: dict[str, contextlib.ExitStack] = {}
         for name in ("server", "worker"):
             subprocess.run(["mount", "--mkdir", "-t", "tmpfs", name, self.scratch / name], check=True)
-            stack.callback(subprocess.run, ["umount", self.scratch / name], check=True)
+            stack.callback(subprocess.check_call, ["umount", str(self.scratch / name)])
         for name in ("server", "worker"):
             self.power[name] = stack.enter_context(contextlib.ExitStack())
         self.server = self.boot("server", f"{NETWORKS['east']}.11")

@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct SigningAuthority {
     /// Certificate in PEM format.
     pub certificate_pem: String,
-    /// Private key in PEM format: ECDSA with P-256, or RSA.
+    /// Private key in PEM format: ECDSA with P-256 or P-384, or RSA.
     pub key_pem: String,
 }
 

@@ -19,6 +19,10 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Timeout of the store's requests, in place of etcd's 7 s. A write that was forwarded to a silent leader has an
 /// unknown outcome, and must fail in time for its client to try again within 5 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Flushes of 16 MiB whose log stays for absent members. The store's 16 would be many times a small cluster's state.
+const KEPT_FLUSHES: usize = 2;
+/// Most bytes of cached log entries. The cache grows when a member catches up, and does not shrink again.
+const LOG_TAIL_BYTES: usize = 1 << 20;
 
 /// The URL of a store member.
 pub fn peer_url(address: SocketAddr) -> String {
@@ -50,6 +54,8 @@ pub fn config(dir: &DataDir, record: &MemberRecord) -> Config {
         peer_urls: vec![record.peer_url.clone()],
         heartbeat: HEARTBEAT,
         request_timeout: REQUEST_TIMEOUT,
+        kept_flushes: KEPT_FLUSHES,
+        log_tail_bytes: LOG_TAIL_BYTES,
         ..Config::new(&record.name, Data::Dir(dir.store()))
     }
 }

@@ -114,7 +114,7 @@ package: compile ## a .deb, a .tar.gz and an OCI archive for machines like this 
 .PHONY: portability-test
 portability-test: setup etcd-peers ## the quick tests of the store and the API server: make portability-test ARCH=arm64
 	@env $(patsubst %,-u KELSON_TEST_%,PEERS AXE KUBE_APISERVER) LD_LIBRARY_PATH="$(ROCKSDB_LIB_DIR)" \
-		CRATES="engine raft bolt etcd kube" bash .ci/test "$(CACHE)/nextest" quick $(ARGS)
+		CRATES="engine raft bolt etcd store kube" bash .ci/test "$(CACHE)/nextest" quick $(ARGS)
 
 .PHONY: package-node
 package-node: $(if $(SYSROOT),setup) ## the package with kubelet, kube-proxy and containerd; needs Go

@@ -21,7 +21,8 @@ use super::packages::Release;
 
 /// Time for a request with its repetitions. It covers an election.
 pub const API_PATIENCE: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The simulated clusters of the tests count requests, not time.
+const POLL_INTERVAL: Duration = if cfg!(test) { Duration::ZERO } else { Duration::from_secs(1) };
 /// The servers answer within a minute, also for a backup.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(65);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;

@@ -242,3 +242,25 @@ fn script(words: &[&str]) -> String {
     let quoted: Vec<String> = words.iter().map(|word| quote(word)).collect();
     format!("{OPERATIONS}\n{}", quoted.join(" "))
 }
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    #[test]
+    fn an_operation_gets_any_arguments_unchanged() {
+        // These name no program and redirect nothing, so a wrong quote does no harm.
+        let letters: Vec<char> = " \t\n'\"\\$`;#~(){}!=-é0".chars().collect();
+        let mut random = StdRng::seed_from_u64(1);
+        let mut word = |length: usize| (0..length).map(|_| letters[random.random_range(0..letters.len())]).collect();
+        let arguments: Vec<String> = (0..1000).map(|number| word(number % 8)).collect();
+
+        let mut words = vec!["printf", "%s,"];
+        words.extend(arguments.iter().map(String::as_str));
+        let output = std::process::Command::new("sh").args(["-c", &script(&words)]).output().unwrap();
+        assert_eq!(Vec::from_iter(String::from_utf8_lossy(&output.stdout).split_terminator(',')), arguments);
+    }
+}

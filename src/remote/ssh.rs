@@ -42,6 +42,16 @@ const TIMEOUT: Duration = Duration::from_secs(1800);
 /// Time between two bytes to a script that is held open.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
+/// Gets a destination and a script, and returns the output.
+#[cfg(test)]
+type Shell = dyn Fn(&str, &str) -> Result<String>;
+
+#[cfg(test)]
+tokio::task_local! {
+    /// Takes the place of `ssh`.
+    pub static SIMULATED_SHELL: Box<Shell>;
+}
+
 #[derive(Args, Clone)]
 pub struct SshFlags {
     /// User on the machines: root, or one with sudo without a password [default: that of ssh's configuration].
@@ -100,6 +110,10 @@ pub struct Ssh {
 impl Ssh {
     /// Runs a script with a file as its input, and returns its output.
     pub async fn run(&self, script: &str, file: Option<&Path>) -> Result<String> {
+        #[cfg(test)]
+        if let Ok(output) = SIMULATED_SHELL.try_with(|shell| shell(&self.destination.0, script)) {
+            return output;
+        }
         let file =
             file.map(|path| std::fs::File::open(path).with_context(|| path.display().to_string())).transpose()?;
         let mut child = self.spawn()?;
@@ -125,6 +139,10 @@ impl Ssh {
     /// Starts a script, and returns when it has printed the line `held`. It then gets a byte at each [`HEARTBEAT`].
     /// The task and the connection end together.
     pub async fn hold(&self, script: &str) -> Result<AbortOnDropHandle<()>> {
+        #[cfg(test)]
+        if SIMULATED_SHELL.try_with(|_| ()).is_ok() {
+            return Ok(AbortOnDropHandle::new(tokio::spawn(std::future::pending())));
+        }
         let mut child = self.spawn()?;
         let mut input = child.stdin.take().context("the input of ssh")?;
         let output = child.stdout.take().context("the output of ssh")?;
@@ -236,6 +254,24 @@ mod tests {
         }
         for bad in ["", "-v", "a@-v", "@a", "a b", "a;b", "$a", "a\n", "first:22"] {
             assert!(bad.parse::<Destination>().is_err(), "{bad}");
+        }
+    }
+
+    /// The output of [`BOOTSTRAP`] in a local shell that takes its user for root.
+    fn bootstrap(input: &[u8]) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, input).unwrap();
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &BOOTSTRAP.replace("$(id -u)", "0")]).stdin(file.reopen().unwrap());
+        String::from_utf8_lossy(&shell.output().unwrap().stdout).into()
+    }
+
+    #[test]
+    fn a_script_runs_whole_with_its_input_or_not_at_all() {
+        let framed = frame("echo 'é  $0'\ncat");
+        assert_eq!(bootstrap(format!("{framed}data").as_bytes()), format!("{MARKER}é  $0\ndata"));
+        for lost in 1..=20 {
+            assert_eq!(bootstrap(&framed.as_bytes()[..framed.len() - lost]), "", "{lost} bytes are lost");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kelson_managed::cluster::kubernetes::{Kubernetes, Refused};
-use kelson_objects::core::Pod;
+use kelson_objects::core::{Node, Pod};
 use kelson_wire::kube::{Gvr, ListParams, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -12,12 +12,16 @@ use serde_json::json;
 use crate::remote::cluster::{ClusterApi, retry};
 
 /// Marks a cordon as the upgrade's own. It is set and removed in the same write as the cordon.
-const OWN_CORDON: &str = "kelson.dev/cordoned-for-upgrade";
+pub const OWN_CORDON: &str = "kelson.dev/cordoned-for-upgrade";
+
+pub fn has_own_cordon(node: &Node) -> bool {
+    node.metadata().annotations().contains_key(OWN_CORDON)
+}
 
 /// Cordons a node unless it is cordoned, or ends a cordon that an upgrade has set.
 pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result<()> {
     let node = api.node(name).await?;
-    let is_own = node.metadata().annotations().contains_key(OWN_CORDON);
+    let is_own = has_own_cordon(&node);
     let must_change = if is_wanted { !node.spec().unschedulable() } else { is_own };
     if must_change {
         let annotations = json!({OWN_CORDON: is_wanted.then_some("true")});

@@ -13,6 +13,8 @@ mod flags;
 mod one_machine;
 mod order;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod workloads;
 
 use std::time::Instant;
@@ -51,8 +53,12 @@ enum Pass {
 }
 
 pub async fn run(flags: UpgradeFlags, dir: &DataDir) -> Result<()> {
-    let mut upgrade =
-        ClusterUpgrade::plan(flags, dir).await.map_err(|error| anyhow!("{error:#}\nnothing was changed"))?;
+    let plan = async {
+        let packages = Packages::read(&flags.packages)?;
+        let (api, status) = connect(&flags, dir).await?;
+        ClusterUpgrade::plan(flags, &packages, api, status).await
+    };
+    let mut upgrade = plan.await.map_err(|error| anyhow!("{error:#}\nnothing was changed"))?;
     upgrade.print_table();
     if !upgrade.targets.iter().any(Target::is_pending) {
         println!("nothing to upgrade");
@@ -92,9 +98,12 @@ async fn connect(flags: &UpgradeFlags, dir: &DataDir) -> Result<(ClusterApi, Clu
 }
 
 impl ClusterUpgrade {
-    async fn plan(mut flags: UpgradeFlags, dir: &DataDir) -> Result<ClusterUpgrade> {
-        let packages = Packages::read(&flags.packages)?;
-        let (api, status) = connect(&flags, dir).await?;
+    async fn plan(
+        mut flags: UpgradeFlags,
+        packages: &Packages,
+        api: ClusterApi,
+        status: ClusterStatus,
+    ) -> Result<ClusterUpgrade> {
         let nodes = retry(API_PATIENCE, async || api.real_nodes().await).await?;
         if nodes.len() == 1 && !flags.no_drain {
             println!("the only node is not drained: its pods have no other place");
@@ -104,7 +113,7 @@ impl ClusterUpgrade {
         let lock = targets.first().context("the cluster has no servers")?.machine.lock().await?;
 
         let inspections = targets.iter_mut().map(async |target| {
-            let inspected = target.inspect(&api, &packages, &flags).await;
+            let inspected = target.inspect(&api, packages, &flags).await;
             inspected.err().map(|error| format!("{}: {error:#}", target.machine.name))
         });
         let findings = stream::iter(inspections).buffered(CONCURRENCY).filter_map(std::future::ready);

@@ -5,7 +5,7 @@
 pub struct Candidate {
     pub is_server: bool,
     pub is_leader: bool,
-    /// Whether an earlier command has changed it, and has not seen it ready.
+    /// Whether an earlier command has cordoned or changed it, and has not seen it ready.
     pub is_unfinished: bool,
 }
 

@@ -55,7 +55,10 @@ impl Target {
 
     pub fn candidate(&self, status: &ClusterStatus) -> Candidate {
         let is_leader = status.servers.iter().any(|server| server.name == self.machine.name && server.role == "leader");
-        Candidate { is_server: self.machine.is_server, is_leader, is_unfinished: self.facts.is_unfinished }
+        // A command that ends during a drain leaves a cordon, and no record on the machine.
+        let is_cordoned = self.spent.is_none() && self.node.as_ref().is_some_and(drain::has_own_cordon);
+        let is_unfinished = self.facts.is_unfinished || is_cordoned;
+        Candidate { is_server: self.machine.is_server, is_leader, is_unfinished }
     }
 
     /// Finds what the machine lacks, and checks that it can be upgraded.

@@ -191,7 +191,13 @@ async fn stop_container(runtime: &RuntimeEndpoint, container: &Container, deadli
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use kelson_wire::grpc::{Handler, frame, serve_connection};
+    use parking_lot::Mutex;
+
     use super::*;
+    use crate::runtime::cri::SandboxId;
 
     fn container(pod: &str, name: &str, period: &str) -> Container {
         let labels = [
@@ -215,5 +221,55 @@ mod tests {
         let periods = Vec::from_iter(stops.iter().map(|stop| (stop.is_critical, stop.period.as_secs())));
         assert_eq!(periods, [(false, 60), (true, 5)]);
         assert_eq!(Vec::from_iter(stops[0].turns.values().map(|turn| &turn[0].id)), ["main", "second", "first"]);
+    }
+
+    /// The methods that [`stop_pods`] calls for these containers, each with the container's ID.
+    async fn calls(items: Vec<Container>, known: &[Pod]) -> Vec<(String, String)> {
+        let folder = tempfile::tempdir().unwrap();
+        let layout = NodeLayout { folder: folder.path().into() };
+        std::fs::create_dir(folder.path().join("run")).unwrap();
+        let listener = tokio::net::UnixListener::bind(layout.socket()).unwrap();
+        let list = frame(&ContainerList { items });
+        let calls = Arc::new(Mutex::new(Vec::new()));
+        let recorded = calls.clone();
+        let handler: Arc<Handler> = Arc::new(move |path: &str, request: &[u8]| {
+            let method = path.rsplit('/').next().unwrap();
+            recorded.lock().push((method.to_owned(), SandboxId::decode(request).unwrap().id));
+            Ok(Some(if method == "ListContainers" { list.clone() } else { frame(&()) }))
+        });
+        let runtime = tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(serve_connection(stream, handler.clone()));
+            }
+        });
+
+        stop_pods(&layout, known).await.unwrap();
+        runtime.abort();
+        calls.lock().clone()
+    }
+
+    #[tokio::test]
+    async fn with_any_hooks_a_container_ends_after_its_own_and_in_its_turn() {
+        let sidecars = json!({"initContainers": [{"name": "first"}, {"name": "second"}]});
+        let known = [("a", json!({"priority": CRITICAL_PRIORITY})), ("b", sidecars)];
+        let known = known.map(|(uid, spec)| Pod::from(json!({"metadata": {"uid": uid}, "spec": spec})));
+        let order = [("b", "main"), ("b", "second"), ("b", "first"), ("a", "dns")];
+        for hooks in 0..1_usize << order.len() {
+            let has_hook = |turn: &usize| hooks & (1 << turn) != 0;
+            let mut containers = Vec::from(order.map(|(pod, name)| container(pod, name, "60")));
+            for turn in (0..order.len()).filter(has_hook) {
+                let hook = json!({"exec": {"command": ["true"]}}).to_string();
+                containers[turn].annotations.insert("io.kubernetes.container.preStopHandler".into(), hook);
+            }
+            containers.rotate_left(hooks % order.len());
+
+            let calls = calls(containers, &known).await;
+            let stopped = calls.iter().filter(|(method, _)| method == "StopContainer").map(|(_, id)| id.as_str());
+            assert_eq!(Vec::from_iter(stopped), order.map(|(_, name)| name), "hooks {hooks:b}");
+            for turn in (0..order.len()).filter(has_hook) {
+                let methods = calls.iter().filter(|(_, id)| id == order[turn].1).map(|(method, _)| method.as_str());
+                assert_eq!(Vec::from_iter(methods), ["ExecSync", "StopContainer"], "hooks {hooks:b}");
+            }
+        }
     }
 }

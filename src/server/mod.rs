@@ -108,7 +108,9 @@ fn print_servers(status: ClusterStatus) {
     let mut table = output::table(["NAME", "ROLE", "READY", "URL", "VERSION", "CERTIFICATES UNTIL"]);
     for server in status.servers {
         let ready = if server.ready { "yes" } else { "no" }.to_string();
-        table.add_row([server.name, server.role, ready, server.url, server.version, server.certificates_expire]);
+        // A custom CA can end before the certificates that it has signed. Both times are in UTC, and sort as text.
+        let end = server.certificates_expire.min(status.ca_expires.clone());
+        table.add_row([server.name, server.role, ready, server.url, server.version, end]);
     }
     println!("{table}");
     status.rotation.iter().for_each(keys::print_rotation);

@@ -144,7 +144,12 @@ fn order<'a>(mut rest: Vec<X509Certificate<'a>>, key: &KeyPair, now: SystemTime)
     }
 
     if let Some(other) = rest.first() {
-        bail!("a certificate of \"{}\" is not part of the CA's chain: remove it", other.subject());
+        bail!(
+            "the key is that of \"{}\", so a certificate of \"{}\" is not part of the CA's chain: check --ca-key, or \
+             remove that certificate",
+            chain[0].subject(),
+            other.subject()
+        );
     }
     Ok(chain)
 }

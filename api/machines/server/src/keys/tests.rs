@@ -156,6 +156,16 @@ fn a_custom_ca_outlasts_the_rotation_and_the_repair_of_the_generated_ones() {
 }
 
 #[test]
+fn the_issuer_of_a_custom_ca_vouches_for_servers_and_never_for_clients() {
+    let root = custom_ca(30);
+    let custom = Authority { issuers: Some(vec![root.certificate.clone()]), ..custom_ca(20) };
+    for state in rotate(new_keys().with_custom_ca(custom), RotationKind::Ca) {
+        assert!(state.server_bundle().contains(&root.certificate));
+        assert!(!state.bundle(|set| &set.cluster).contains(&root.certificate));
+    }
+}
+
+#[test]
 fn an_expired_custom_ca_is_repaired_only_with_its_replacement() {
     let now = SystemTime::now();
     let later = now + 2 * YEAR;

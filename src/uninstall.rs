@@ -104,6 +104,7 @@ fn print_plan(found: &Installation, volumes: &[PathBuf], settings: &[PathBuf]) {
     let is_stopped = |server: &&DataDir| !is_locked(server.path());
     for name in found.servers.iter().filter(is_stopped).filter_map(|server| RecordedIdentity::of(server).name) {
         println!("a stopped server stays a member: if there are others, run `kelson server remove {name}` on one");
+        println!("one of two must run to leave: otherwise the other has no quorum until `kelson server reset`");
     }
 }
 

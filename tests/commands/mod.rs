@@ -11,6 +11,7 @@ mod kind;
 mod run;
 mod self_managed;
 mod tutorials;
+mod uninstall;
 mod upgrade_check;
 
 use std::path::{Path, PathBuf};

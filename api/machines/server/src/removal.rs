@@ -23,7 +23,7 @@ const PKI: [&str; 4] = ["ca.crt", "kubelet-ca.crt", "store-ca.crt", "store.pem"]
 impl DataDir {
     /// Whether the directory has the files of a server, or a rest of them.
     pub fn has_server(&self) -> bool {
-        self.path().join(MEMBER).exists() || self.store_identity().exists()
+        self.path().join(MEMBER).exists() || self.store_identity().exists() || self.imported_ca().exists()
     }
 
     /// Lets another server remove this running one and its Node. Returns whether there is another server.
@@ -70,7 +70,7 @@ impl DataDir {
         }
 
         delete_entries(&self.pki(), |name| PKI.contains(&name))?;
-        let mut paths = vec![self.admin_kubeconfig(), self.clock(), self.egress_socket()];
+        let mut paths = vec![self.admin_kubeconfig(), self.clock(), self.egress_socket(), self.imported_ca()];
         paths.extend([reserve::FILE, KEYS, MEMBER].map(|name| self.path().join(name)));
         paths.iter().try_for_each(|path| delete_unmounted(path))
     }

@@ -110,10 +110,13 @@ pub fn make_shared(point: &Path) -> Result<()> {
     mount(point, point, libc::MS_SHARED)
 }
 
-/// Detaches a mount with its submounts, also if they are in use.
+/// Detaches a mount with its submounts, also if they are in use. The path has no links.
 pub fn unmount(point: &Path) -> Result<()> {
-    // Without this, a bind mount of a user's folder would take the mounts in that folder along.
-    make_private(point)?;
+    // Without this, a bind mount of a user's folder would take the mounts in that folder along. Other mounts skip it:
+    // mount(2) asks the server of an NFS volume, which may be gone, and umount(2) does not.
+    if MountTable::read()?.below(point).next().is_some() {
+        make_private(point)?;
+    }
     let path = CString::new(point.as_os_str().as_bytes())?;
     // SAFETY: the string ends with a zero and outlives the call.
     match unsafe { libc::umount2(path.as_ptr(), libc::MNT_DETACH | libc::UMOUNT_NOFOLLOW) } {

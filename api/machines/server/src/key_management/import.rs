@@ -50,7 +50,7 @@ impl DataDir {
         let _ = std::fs::remove_file(self.imported_ca());
     }
 
-    fn imported_ca(&self) -> PathBuf {
+    pub(crate) fn imported_ca(&self) -> PathBuf {
         self.path().join("imported-ca.pem")
     }
 }

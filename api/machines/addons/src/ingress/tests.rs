@@ -141,3 +141,19 @@ async fn only_older_definitions_that_no_user_has_written_are_replaced() {
     assert!(!definitions::sync(&cluster.client, true).await.unwrap());
     assert!(cluster.get(&DEFINITIONS, missing).await.is_null());
 }
+
+#[tokio::test]
+async fn an_older_definition_gets_the_spec_of_this_release() {
+    let cluster = Cluster::start().await;
+    let spec_after_sync = async || {
+        crate::tests::until(async || definitions::sync(&cluster.client, true).await.ok()).await;
+        cluster.get(&DEFINITIONS, GRANTS).await["spec"].take()
+    };
+    let own = spec_after_sync().await;
+
+    let metadata = json!({"annotations": {BUNDLE_VERSION: "v1.0.0"}});
+    let patch = json!({"metadata": metadata, "spec": {"names": {"shortNames": ["earlier"]}}});
+    let client = cluster.client.clone().with_field_manager(MANAGER);
+    client.patch::<Value>(&DEFINITIONS, "", GRANTS, "", PatchKind::Merge, &patch).await.unwrap();
+    assert_eq!(spec_after_sync().await, own);
+}

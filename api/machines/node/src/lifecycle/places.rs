@@ -454,4 +454,17 @@ mod tests {
         assert_eq!(entries(&first.kubelet.standard), [credentials]);
         assert!(!first.pod_logs.standard.exists() && !first.run.standard.exists());
     }
+
+    #[test]
+    fn a_move_continues_after_a_crash_before_its_link() {
+        let root = tempfile::tempdir().unwrap();
+        let (places, inodes) = earlier_node(root.path(), "node");
+        let Place { own, standard } = &places.kubelet;
+        places.claim().unwrap();
+        merge(own, standard).unwrap();
+
+        places.adopt().unwrap();
+        assert_eq!(places.kubelet.path(), standard);
+        assert_eq!(FILES.map(|file| own.join(file).metadata().unwrap().ino()), inodes);
+    }
 }

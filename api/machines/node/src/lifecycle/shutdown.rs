@@ -255,7 +255,7 @@ mod tests {
         let known = known.map(|(uid, spec)| Pod::from(json!({"metadata": {"uid": uid}, "spec": spec})));
         let order = [("b", "main"), ("b", "second"), ("b", "first"), ("a", "dns")];
         for hooks in 0..1_usize << order.len() {
-            let has_hook = |turn: &usize| hooks & (1 << turn) != 0;
+            let has_hook = |turn: &usize| hooks & (1 << *turn) != 0;
             let mut containers = Vec::from(order.map(|(pod, name)| container(pod, name, "60")));
             for turn in (0..order.len()).filter(has_hook) {
                 let hook = json!({"exec": {"command": ["true"]}}).to_string();

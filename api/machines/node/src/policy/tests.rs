@@ -120,3 +120,15 @@ fn both_addresses_of_a_dual_stack_pod_are_isolated_and_are_peers() {
     assert_eq!(chain(&text, "Ingress_policy_0"), peers.map(|peer| format!("{peer} jump Ingress_policy_0_ports_0")));
     assert_eq!(chain(&text, "Ingress_policy_0_ports_0")[1], "ip6 daddr . tcp dport { fd00::1 . 8001 } accept");
 }
+
+#[test]
+fn a_pod_with_only_ipv6_is_isolated_in_each_direction() {
+    let mut only = pod("shop/db", 1);
+    only["status"]["podIPs"] = json!([{"ip": "fd00::1"}]);
+    for (kind, own, peer) in [("Ingress", "daddr", "saddr"), ("Egress", "saddr", "daddr")] {
+        let text = compiled(vec![only.clone()], kind, json!([]));
+        let name = format!("{kind}_pod_fd000000000000000000000000000001");
+        assert_eq!(chain(&text, kind)[2..], [&format!("ip6 {own} vmap {{ fd00::1 : goto {name} }}"), "drop"]);
+        assert_eq!(chain(&text, &name)[1..], [&format!("ip6 {peer} fd00::1 accept"), "drop"]);
+    }
+}

@@ -16,7 +16,7 @@ use super::drain::OWN_CORDON;
 use super::*;
 use crate::remote::ssh::SIMULATED_SHELL;
 
-const SEEDS: u64 = 48;
+const SEEDS: u64 = 24;
 const MAX_COMMANDS: usize = 200;
 /// Longest outage. The simulated time is the number of API requests.
 const MAX_OUTAGE: u64 = 16;

@@ -106,12 +106,12 @@ def the_application_works_across_vxlan_and_nat(cluster: Cluster) -> None:
     for worker in cluster.workers:
         flows = worker.run("conntrack", "--dump", "--proto=udp", "--dport=8472").splitlines()
         assert flows and all(flow.count("sport=8472 dport=8472") == 2 for flow in flows), flows
-    # The largest packet of a pod passes whole.
+    # The largest packet of a pod passes whole. etcd reads all of a valid request before it answers.
     database = cluster.kubectl.get("pod", "database-0")["status"]["podIP"]
-    script = f"cat /sys/class/net/eth0/mtu; wget -q -O - --post-data $(seq -s , 3000) http://{database}:2379/x 2>&1"
-    assert cluster.kubectl.attempt("exec", "deployment/web", "--", "sh", "-c", script).stdout.startswith(
-        "1450\nwget: s"
-    )
+    body = r"{\"key\":\"$(seq -s '' 1000 3999)\"}"
+    script = f"cat /sys/class/net/eth0/mtu; wget -q -O - --post-data {body} http://{database}:2379/v3/kv/range"
+    result = cluster.kubectl.attempt("exec", "deployment/web", "--", "sh", "-c", script)
+    assert result.stdout.startswith('1450\n{"header"'), result
 
 
 def the_server_reaches_kubelets_and_pods_through_the_tunnel(cluster: Cluster) -> None:

@@ -177,8 +177,13 @@ impl ControllerContext {
     }
 
     /// Adds a handler for deleted objects. The garbage collector sees those of all resources but Events.
-    pub(crate) fn on_removal(&self, handler: impl Fn(&Gvr, &ObjectMeta) + Send + Sync + 'static) {
-        self.removal_handlers.write().push(Box::new(handler));
+    pub(crate) fn on_removal<C: Send + Sync + 'static>(&self, controller: &Arc<C>, handler: fn(&C, &Gvr, &ObjectMeta)) {
+        let controller = Arc::downgrade(controller);
+        self.removal_handlers.write().push(Box::new(move |gvr, object| {
+            if let Some(controller) = controller.upgrade() {
+                handler(&controller, gvr, object);
+            }
+        }));
     }
 
     /// Whether a controller follows the deletions of all resources.

@@ -33,8 +33,13 @@ pub(crate) trait Controller: Send + Sync + 'static {
         informer: &Informer<T>,
         handler: impl Fn(&Self, &Delta<T>) + Send + Sync + 'static,
     ) {
-        let this = self.clone();
-        informer.on_change(move |delta| handler(&this, delta));
+        // The controller owns the informer. A strong reference would keep both, with all caches, after a shutdown.
+        let this = Arc::downgrade(self);
+        informer.on_change(move |delta| {
+            if let Some(this) = this.upgrade() {
+                handler(&this, delta);
+            }
+        });
     }
 }
 

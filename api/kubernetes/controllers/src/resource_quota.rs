@@ -149,8 +149,7 @@ impl ResourceQuotas {
                 this.queue.add(delta.latest().metadata.key().into());
             }
         });
-        let that = this.clone();
-        context.on_removal(move |gvr, meta| that.recount(gvr, &meta.namespace));
+        context.on_removal(&this, |that, gvr, meta| that.recount(gvr, &meta.namespace));
         this.on_change(&context.pods, |this, delta| {
             // A resize or a new deadline changes the generation. A pod that shrinks frees resources when that is done.
             let state = |pod: &Pod| {

@@ -53,8 +53,7 @@ impl Namespaces {
                 this.run_if_terminating(namespace, Duration::ZERO);
             }
         });
-        let that = this.clone();
-        context.on_removal(move |gvr, object| {
+        context.on_removal(&this, |that, gvr, object| {
             if gvr.namespaced && *gvr != Gvr::PODS {
                 that.run_if_terminating(&object.namespace, REMOVAL_DELAY);
             }

@@ -13,6 +13,7 @@ mod poll;
 mod quota;
 mod roles;
 mod services;
+mod shutdown;
 mod storage;
 mod versions;
 pub(crate) mod views;

@@ -74,7 +74,8 @@ class Cluster:
 
     def __init__(self, options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
         self.kelson: Path = options.kelson
-        self.scratch = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        # In memory, because kubelets evict their pods from a disk that is 90 % full.
+        self.scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")))
         self.lab = Lab(stack, options.results)
         self.programs = f"--program-dir={options.programs}"
         archive = self.scratch / "busybox.tar"

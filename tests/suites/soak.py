@@ -2,8 +2,7 @@
 """Three servers and two workers under pod churn, with a random fault every two minutes.
 
 No acknowledged write may be lost, and memory, open files and disk use must stay flat by the criterion in
-soak_report.py. The live data has a constant size. Only each resource's history for watches grows,
-up to its bound.
+soak_report.py. The live data has a constant size.
 """
 
 import argparse

@@ -1,0 +1,1 @@
+//! A bug finder for unmodified operators: seeded faults of the API server, crash points, and the comparison of runs.

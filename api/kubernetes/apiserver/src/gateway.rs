@@ -24,6 +24,7 @@ use crate::controlplane::custom_resources::{self, Definitions};
 use crate::controlplane::progress::{StartProgress, Step};
 use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases};
 use crate::fast_path::FastPaths;
+use crate::interceptor::Interceptor;
 use crate::server::body::BodyBudget;
 use crate::server::inflight::InflightLimits;
 use crate::server::metrics::Metrics;
@@ -48,11 +49,23 @@ impl Gateway {
     ///
     /// # Errors
     /// If the store fails, or the configuration or the variable `KELSON_FAST_PATHS_OFF` has a mistake.
-    #[inline(never)]
     pub fn start(store: Arc<dyn Store>, config: Config) -> BoxFuture<'static, Result<Gateway, Error>> {
+        Gateway::start_with(store, config, None)
+    }
+
+    /// [`Gateway::start`] with an interceptor of its requests.
+    ///
+    /// # Errors
+    /// As there.
+    #[inline(never)]
+    pub fn start_with(
+        store: Arc<dyn Store>,
+        config: Config,
+        interceptor: Option<Arc<dyn Interceptor>>,
+    ) -> BoxFuture<'static, Result<Gateway, Error>> {
         Box::pin(async move {
             let fast_paths = FastPaths::from_environment().map_err(Error::Configuration)?;
-            config.features.scope(Gateway::open(store, config, fast_paths, admission::table)).await
+            config.features.scope(Gateway::open(store, config, interceptor, fast_paths, admission::table)).await
         })
     }
 
@@ -60,6 +73,7 @@ impl Gateway {
     pub(crate) async fn open(
         store: Arc<dyn Store>,
         config: Config,
+        interceptor: Option<Arc<dyn Interceptor>>,
         fast_paths: FastPaths,
         table: fn(&ClusterState) -> Table,
     ) -> Result<Gateway, Error> {
@@ -70,7 +84,10 @@ impl Gateway {
             what: "the catalog".into(),
             message: "a resource that the gateway itself needs is missing".into(),
         };
-        let cluster = ClusterState::start(store, config).await?;
+        let mut cluster = ClusterState::start(store, config).await?;
+        if let Some(interceptor) = &interceptor {
+            cluster.store = interceptor.wrap_store(cluster.store.clone());
+        }
         let config = &cluster.config;
         let catalog = cluster.catalog.load_full();
         let rbac = Rbac::new(&catalog).ok_or_else(missing)?;
@@ -109,6 +126,7 @@ impl Gateway {
             admission,
             aggregator: Aggregator::default(),
             fast_paths,
+            interceptor,
             openapi: OpenApiCache::default(),
             audit,
             metrics: Metrics::default(),

@@ -26,6 +26,7 @@ mod field_manager;
 pub mod fuzz;
 mod gateway;
 mod handlers;
+pub mod interceptor;
 mod kinds;
 mod object;
 pub mod openapi;

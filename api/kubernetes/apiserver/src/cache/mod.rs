@@ -238,6 +238,13 @@ impl Cache {
         self.changes.fetch_add(1, Ordering::Release);
     }
 
+    /// Revision and time of arrival of the changes in the ring, oldest first.
+    pub fn recent_changes(&self) -> Vec<(i64, Instant)> {
+        let state = self.state.read();
+        let events = state.ring.read(state.ring.after(state.oldest), usize::MAX);
+        events.into_iter().flatten().map(|event| (event.revision, event.arrived)).collect()
+    }
+
     /// Open watches.
     pub fn watchers(&self) -> usize {
         let state = self.state.read();

@@ -98,7 +98,7 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     }
     let is_in_scope = !target.resource().namespaced || !target.namespace.is_empty();
     match (method, target.name.is_empty()) {
-        (&Method::GET, _) if request.verb == "watch" => Box::pin(watch::watch(request)).await,
+        (&Method::GET, _) if request.verb == "watch" => Box::pin(watch::watch(request, None)).await,
         _ if request.verb == "watch" => Err(StatusError::method_not_allowed()),
         (&Method::GET, _) if target.resource().unstored => Box::pin(component_status::read(request)).await,
         (&Method::GET, true) => Box::pin(list::list(request)).await,

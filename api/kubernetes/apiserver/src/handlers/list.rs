@@ -172,6 +172,14 @@ pub async fn page(request: &ApiRequest<'_>) -> ApiResult<Page> {
     cut(listing, snapshot).await
 }
 
+/// The first page of the state at `revision`, whatever version the request names. `limit`: 0 for all objects.
+pub async fn page_at(request: &ApiRequest<'_>, selector: &Selector, limit: usize, revision: i64) -> ApiResult<Page> {
+    let prefix = request.resource().prefix(&request.target.namespace);
+    let listing = Listing { request, prefix: &prefix, selector, limit };
+    let snapshot = exact(listing, revision, b"", None).await?;
+    cut(listing, snapshot).await
+}
+
 /// What one list asks for.
 #[derive(Clone, Copy)]
 struct Listing<'a> {

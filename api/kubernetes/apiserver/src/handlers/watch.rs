@@ -17,7 +17,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::watch_encoder::{EventEncoder, error_event};
-use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Start, Watcher};
+use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Snapshot, Start, Watcher};
 use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
@@ -41,8 +41,8 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
 /// A watch that lasts longer gets a bookmark at its end, so that the next one starts at a recent version.
 const LAST_BOOKMARK_AFTER: Duration = Duration::from_secs(2);
 
-/// `GET …?watch=true`.
-pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+/// `GET …?watch=true`. With a `past` state, the watch begins with its objects and goes on from its revision.
+pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> ApiResult<Response<Body>> {
     let resource = request.resource();
     let query = &request.query;
     list_options::check(query, true)?;
@@ -65,8 +65,9 @@ pub async fn watch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let scope = selector.scope(resource, namespace);
     let is_control_plane = request.internal || CONTROL_PLANE.contains(&request.user.name.as_str());
     let pace = (scope == Scope::All).then(|| Pace::new(Instant::now()));
-    let mut stored = None;
+    let mut stored = past.map(|past| *past);
     let start = match (initial_events, version) {
+        _ if let Some(past) = &stored => Start::After(past.revision),
         (None | Some(true), None)
             if let Scope::Object(key) = &scope
                 && !request.cluster.stores.is_encrypted(key) =>

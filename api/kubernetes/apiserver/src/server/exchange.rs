@@ -23,6 +23,7 @@ use crate::audit::AuditTrail;
 use crate::auth::impersonation::{self, Impersonated};
 use crate::auth::request::attributes;
 use crate::handlers::dispatch;
+use crate::interceptor::{self, InterceptedRequest};
 use crate::registry::{Catalog, ObjectType, Subresource};
 use crate::request::info::{RequestInfo, Span};
 use crate::request::negotiation::{Encoding, Offer};
@@ -247,7 +248,10 @@ impl Exchange<'_> {
             if is_long || matches!(request.target.subresource, Some(Subresource::Log | Subresource::Proxy)) {
                 Box::pin(delivery.wait_for_room(&user.name)).await?;
             }
-            let response = dispatch::run(&request).await?;
+            let response = match &gateway.interceptor {
+                Some(hook) if hook.selects(InterceptedRequest(&request)) => interceptor::run(&**hook, &request).await?,
+                _ => dispatch::run(&request).await?,
+            };
             if let Some(recent) = gateway.recent_requests.as_ref().filter(|_| !internal) {
                 recent.record(&request);
             }
@@ -312,6 +316,11 @@ impl Exchange<'_> {
         if let Some(api) = gateway.aggregator.route(catalog, &info) {
             let request = ForwardedRequest { user, parts, body, info: &info };
             return aggregator::forward(&gateway.cluster, &gateway.aggregator, &api, request).await;
+        }
+        if let (Some(interceptor), Route::Unknown, None) = (&gateway.interceptor, &info.route, &info.resource)
+            && let Some(answered) = interceptor.answer_path(user, parts).await
+        {
+            return answered.map_err(|failure| failure.0);
         }
         match info.route {
             Route::Unknown => Err(StatusError::no_such_path()),

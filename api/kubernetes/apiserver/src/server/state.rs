@@ -20,6 +20,7 @@ use crate::auth::AccessControl;
 use crate::cluster::ClusterState;
 use crate::controlplane::progress::StartProgress;
 use crate::fast_path::FastPaths;
+use crate::interceptor::Interceptor;
 use crate::upgrade_check::RecentRequests;
 
 /// State shared by all requests of a gateway.
@@ -29,6 +30,8 @@ pub(crate) struct ServerState {
     pub admission: AdmissionState,
     pub aggregator: Aggregator,
     pub fast_paths: FastPaths,
+    /// Only test clusters have one.
+    pub interceptor: Option<Arc<dyn Interceptor>>,
     pub openapi: OpenApiCache,
     pub audit: Option<Arc<AuditRecorder>>,
     pub metrics: Metrics,

@@ -419,6 +419,7 @@ lint-files:
 	@"$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check licenses sources bans
 	+@bash .ci/generated
 	@$(MAKE) --no-print-directory manual
+	@git ls-files "*.go" | xargs "$$(go env GOROOT)/bin/gofmt" -d
 	cargo fmt --all --check
 	$(SIM) fmt --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check

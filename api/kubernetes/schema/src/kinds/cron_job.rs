@@ -19,6 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_create,
     validate_update,
     subresources: &[STATUS],
+    status_inputs: Some(&[]),
     warn,
     warn_create: workload::warn_name,
     warn_update,

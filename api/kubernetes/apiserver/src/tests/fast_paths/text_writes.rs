@@ -21,6 +21,7 @@ impl Script<'_> {
         let name = segments.next().filter(|_| path.contains('/'));
         let group = match resource {
             "replicasets" | "deployments" => "/apis/apps/v1",
+            "jobs" | "cronjobs" => "/apis/batch/v1",
             "leases" => "/apis/coordination.k8s.io/v1",
             _ => "/api/v1",
         };
@@ -172,6 +173,50 @@ impl Script<'_> {
         self.write(Method::DELETE, &path, json!({"propagationPolicy": "Background"})).await;
     }
 
+    /// Each member of a Job's spec that the rules of its status read decides one of these writes.
+    async fn jobs(&mut self) {
+        let mut template = json!({"spec": pod("")["spec"]});
+        template["spec"]["restartPolicy"] = json!("Never");
+        let time = "2026-01-01T00:00:00Z";
+        let conditions = ["Complete", "SuccessCriteriaMet"].map(|kind| json!({"type": kind, "status": "True"}));
+        let policy = json!({"rules": [{"succeededCount": 1}]});
+        for (name, mut spec) in [
+            ("plain", json!({})),
+            ("suspended", json!({"suspend": true})),
+            ("elastic", json!({"completionMode": "Indexed", "completions": 3, "parallelism": 3})),
+            ("limited", json!({"completionMode": "Indexed", "completions": 3, "backoffLimitPerIndex": 1})),
+            ("policy", json!({"completionMode": "Indexed", "completions": 3, "successPolicy": policy})),
+        ] {
+            spec["template"] = template.clone();
+            let job = self.write(Method::POST, "jobs", json!({"metadata": {"name": name}, "spec": spec})).await;
+            assert_eq!(job["kind"], "Job", "{job}");
+            for status in [
+                json!({"active": 1, "ready": 0, "startTime": time, "uncountedTerminatedPods": {"failed": null}}),
+                json!({"startTime": "2025-01-01T00:00:00Z"}),
+                json!({"active": null, "uncountedTerminatedPods": {"succeeded": ["a"]}}),
+                json!({"succeeded": 2, "uncountedTerminatedPods": {"succeeded": null}}),
+                json!({"succeeded": 1}),
+                json!({"completedIndexes": "0"}),
+                json!({"completedIndexes": "0-3"}),
+                json!({"failedIndexes": "1"}),
+                json!({"completionTime": time, "conditions": conditions[..1]}),
+                json!({"completionTime": time, "conditions": conditions}),
+            ] {
+                self.patch(&format!("jobs/{name}/status"), MERGE, json!({"status": status})).await;
+            }
+        }
+
+        let spec = json!({"schedule": "@hourly", "jobTemplate": {"spec": {"template": template}}});
+        self.write(Method::POST, "cronjobs", json!({"metadata": {"name": "c"}, "spec": spec})).await;
+        for patch in [
+            json!({"status": {"active": [{"kind": "Job", "name": "plain"}], "lastScheduleTime": time}}),
+            json!({"status": {"active": null, "lastSuccessfulTime": time}}),
+            json!({"status": {"active": []}, "metadata": {"annotations": {"a": "1"}}}),
+        ] {
+            assert_eq!(self.patch("cronjobs/c/status", MERGE, patch).await["kind"], "CronJob");
+        }
+    }
+
     async fn events(&mut self) {
         let about = json!({"kind": "Pod", "name": "p", "namespace": self.namespace});
         self.write(Method::POST, "events", json!({"metadata": {"name": "e"}, "involvedObject": about})).await;
@@ -238,6 +283,7 @@ async fn run(cluster: &Cluster, namespace: &str) -> Vec<(String, u16, String)> {
     script.pods().await;
     script.workloads("replicasets").await;
     script.workloads("deployments").await;
+    script.jobs().await;
     script.events().await;
     script.leases().await;
     script.results

@@ -44,6 +44,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update,
     validate_status: status::validate,
     validate_status_update: status::validate_update,
+    status_inputs: Some(status::SPEC_INPUTS),
     warn: |job, warnings| warn_spec(child(job, "spec"), &Path::ROOT.field("spec"), warnings),
     warn_create: workload::warn_name,
     table: Table::borrowed(COLUMNS, |text, now| view::read::<JobView<'_>>(text, now)),

@@ -17,6 +17,10 @@ const FAILED: &str = "Failed";
 const FAILURE_TARGET: &str = "FailureTarget";
 const SUCCESS: &str = "SuccessCriteriaMet";
 
+/// The members of the spec that these rules read.
+pub(super) const SPEC_INPUTS: &[&str] =
+    &["backoffLimitPerIndex", "completionMode", "completions", "parallelism", "successPolicy", "suspend"];
+
 fn is_finished(status: &Value) -> bool {
     has_condition(status, COMPLETE, "True") || has_condition(status, FAILED, "True")
 }
@@ -55,16 +59,12 @@ pub(super) fn validate(job: &Value, errors: &mut Errors) {
     for kind in [FAILED, FAILURE_TARGET].into_iter().filter(|kind| is(kind) && is(SUCCESS)) {
         errors.invalid_without_value(&path, format!("cannot set {SUCCESS}=True and {kind}=true conditions"));
     }
-    if job["spec"].get("successPolicy").is_some() && is(COMPLETE) && !is(SUCCESS) {
-        let detail = "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True";
-        errors.invalid_without_value(&path, detail);
-    }
 }
 
-/// The rules that depend on the old status.
+/// The rules that depend on the old status, or on the spec, which such a write keeps.
 pub(super) fn validate_update(job: &Value, old: &Value, errors: &mut Errors) {
     let path = &Path::ROOT.field("status");
-    let write = Transition { spec: child(job, "spec"), status: child(job, "status"), old: child(old, "status"), path };
+    let write = Transition { spec: child(old, "spec"), status: child(job, "status"), old: child(old, "status"), path };
     write.conditions(errors);
     write.times(errors);
     write.pods(errors);
@@ -98,6 +98,10 @@ impl Transition<'_> {
     fn conditions(&self, errors: &mut Errors) {
         let path = self.path.field("conditions");
         let mut refuse = |detail: String| errors.invalid_without_value(&path, detail);
+        let lacks_success = self.is(COMPLETE) && !self.is(SUCCESS);
+        if self.spec.get("successPolicy").is_some() && lacks_success && self.changes(&[COMPLETE, SUCCESS]) {
+            refuse("cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True".to_owned());
+        }
         for kind in [FAILED, FAILURE_TARGET] {
             if self.is(COMPLETE) && self.is(kind) && self.changes(&[COMPLETE, kind]) {
                 refuse(format!("cannot set Complete=True and {kind}=true conditions"));

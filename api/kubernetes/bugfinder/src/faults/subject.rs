@@ -1,0 +1,217 @@
+//! What rules and the trace know of a request.
+
+use std::fmt;
+use std::time::Duration;
+
+use http::header;
+use kelson_kube::interceptor::InterceptedRequest;
+use kelson_objects::coordination::Lease;
+use kelson_objects::documents::PartialObjectMetadata;
+use kelson_objects::{Object, json_object};
+use serde_json::Value;
+
+use super::pattern::Pattern;
+use super::rule::{Clients, WriteId};
+
+/// Characters that are kept of a text that the client chooses.
+const MAX_TEXT: usize = 512;
+/// A generated name has at most so many bytes of its prefix, and then so many random ones.
+const GENERATED_PREFIX: usize = 58;
+const GENERATED_SUFFIX: usize = 5;
+
+#[json_object]
+struct DeleteOptions {
+    preconditions: Preconditions,
+}
+
+#[json_object]
+struct Preconditions {
+    resource_version: String,
+}
+
+#[json_object]
+struct PatchOperation {
+    op: String,
+    path: String,
+}
+
+/// The sender of a request.
+#[derive(Clone, Debug)]
+pub(super) struct Sender {
+    pub user: String,
+    pub agent: String,
+    is_internal: bool,
+}
+
+impl Sender {
+    pub fn of(request: InterceptedRequest<'_>) -> Sender {
+        let agent = request.parts().headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
+        Sender {
+            user: request.user().name.clone(),
+            agent: shortened(agent.unwrap_or_default()),
+            is_internal: request.is_internal(),
+        }
+    }
+
+    /// Whether faults would keep the API server from working, or `kelson chaos` from ending a failure.
+    fn is_exempt(&self) -> bool {
+        if self.is_internal { self.user == "system:apiserver" } else { self.agent == "kelson-chaos" }
+    }
+
+    /// A bare `*` leaves out the parts of the control plane's own process.
+    pub fn is_in(&self, clients: &Clients) -> bool {
+        let is_named = [&clients.user, &clients.agent].iter().any(|pattern| !matches!(pattern.text(), "" | "*"));
+        let program = self.agent.split('/').next().unwrap_or_default();
+
+        clients.is_set()
+            && (is_named || !self.is_internal)
+            && clients.user.matches(&self.user)
+            && (clients.agent.matches(&self.agent) || clients.agent.matches(program))
+            && !self.is_exempt()
+    }
+}
+
+/// A request. Absent parts are empty.
+#[derive(Clone, Debug)]
+pub(super) struct Subject {
+    pub sender: Sender,
+    pub verb: &'static str,
+    plural: String,
+    group: String,
+    is_custom: bool,
+    pub subresource: String,
+    pub namespace: String,
+    pub name: String,
+    /// Only if the name is random.
+    pub generate_name: String,
+    /// Whether the write names a resource version.
+    pub has_precondition: bool,
+    /// Whether the write creates an object with a controller, or changes the status of a custom resource.
+    pub is_typical_of_controller: bool,
+    /// The duration of the Lease that the write renews.
+    pub renewal: Option<Duration>,
+}
+
+impl Subject {
+    pub fn of(request: InterceptedRequest<'_>) -> Subject {
+        let body = request.decode_body().unwrap_or_default();
+        let metadata = PartialObjectMetadata::of(&body).metadata();
+        let selected = request.parameter("fieldSelector").split(',').find_map(|one| one.strip_prefix("metadata.name="));
+        let name = match (request.name(), request.verb()) {
+            ("", "create") => metadata.name(),
+            ("", "list" | "watch") => selected.unwrap_or_default().trim_start_matches('='),
+            (name, _) => name,
+        };
+
+        Subject {
+            sender: Sender::of(request),
+            verb: request.verb(),
+            plural: request.resource().into(),
+            group: request.group().into(),
+            is_custom: request.is_custom(),
+            subresource: request.subresource().into(),
+            namespace: shortened(request.namespace()),
+            name: shortened(name),
+            generate_name: shortened(if name.is_empty() { metadata.generate_name() } else { "" }),
+            has_precondition: has_precondition(request.verb(), &body),
+            is_typical_of_controller: false,
+            renewal: None,
+        }
+    }
+
+    /// Adds what the stored object shows before and after the write. An absent one is null.
+    pub fn add_change(&mut self, old: &Value, new: &Value) {
+        if self.verb == "deletecollection" {
+            return;
+        }
+
+        let metadata = PartialObjectMetadata::of(if new.is_null() { old } else { new }).metadata();
+        let prefix = metadata.generate_name();
+        let is_generated = metadata.name().len() == prefix.len().min(GENERATED_PREFIX) + GENERATED_SUFFIX;
+        self.name = metadata.name().into();
+        self.generate_name = if is_generated { prefix.into() } else { String::new() };
+
+        let has_controller = metadata.owner_references().iter().any(|owner| owner.controller() == Some(true));
+        self.is_typical_of_controller =
+            (old.is_null() && has_controller) || (self.is_custom && self.subresource == "status");
+
+        let lease = Lease::of(old).spec();
+        let holder = lease.holder_identity().filter(|holder| !holder.is_empty());
+        let is_renewed = self.is_lease() && holder.is_some() && holder == Lease::of(new).spec().holder_identity();
+        let seconds = lease.lease_duration_seconds().filter(|_| is_renewed);
+        self.renewal = seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
+    }
+
+    pub fn is_of(&self, resources: &Pattern) -> bool {
+        resources.matches_resource(&self.plural, &self.group, &self.subresource)
+    }
+
+    fn is_lease(&self) -> bool {
+        self.plural == "leases" && self.group == "coordination.k8s.io"
+    }
+
+    /// Whether the request is for Leases or Events, which also an idle operator writes.
+    pub fn is_background(&self) -> bool {
+        self.is_lease() || (self.plural == "events" && !self.is_custom)
+    }
+
+    /// `pods` or `deployments.apps`.
+    pub fn resource(&self) -> String {
+        if self.group.is_empty() { self.plural.clone() } else { format!("{}.{}", self.plural, self.group) }
+    }
+
+    /// What is the same in each run. The occurrence is 0.
+    pub fn identity(&self) -> WriteId {
+        let is_generated = !self.generate_name.is_empty();
+        WriteId {
+            verb: self.verb.into(),
+            resource: self.resource(),
+            subresource: self.subresource.clone(),
+            name: if is_generated { self.generate_name.clone() } else { self.name.clone() },
+            is_generated,
+            occurrence: 0,
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(to, "{}", self.verb)?;
+        for path in [format!("{}/{}", self.resource(), self.subresource), format!("{}/{}", self.namespace, self.name)] {
+            if path != "/" {
+                write!(to, " {}", path.trim_matches('/').escape_debug())?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn shortened(text: &str) -> String {
+    text.chars().take(MAX_TEXT).collect()
+}
+
+fn has_precondition(verb: &str, body: &Value) -> bool {
+    match (verb, body) {
+        // A `test` of the version fails with 422, which is no conflict.
+        ("patch", Value::Array(operations)) => PatchOperation::of_slice(operations)
+            .iter()
+            .any(|one| one.path() == "/metadata/resourceVersion" && matches!(one.op(), "add" | "replace")),
+        ("update" | "patch", _) => !matches!(PartialObjectMetadata::of(body).metadata().resource_version(), "" | "0"),
+        ("delete", _) => !DeleteOptions::of(body).preconditions().resource_version().is_empty(),
+        _ => false,
+    }
+}
+
+/// The oldest revision with which a read may be answered. `None` if it needs the newest or an exact one.
+pub(super) fn oldest_allowed(request: InterceptedRequest<'_>) -> Option<i64> {
+    let version: i64 = request.parameter("resourceVersion").parse().ok()?;
+    let may_be_stale = match (request.verb(), request.parameter("resourceVersionMatch")) {
+        ("get", _) => request.subresource().is_empty(),
+        ("list", _) if !request.parameter("continue").is_empty() => false,
+        ("list", "") => version == 0 || matches!(request.parameter("limit"), "" | "0"),
+        ("list", matching) => matching == "NotOlderThan",
+        ("watch", _) => request.flag("sendInitialEvents").unwrap_or(version == 0),
+        _ => false,
+    };
+    may_be_stale.then_some(version)
+}

@@ -59,7 +59,7 @@ pub enum Command {
     /// Nodes with real containers, beside or instead of simulated ones.
     #[command(subcommand)]
     Node(crate::node::NodeCommand),
-    /// Failures of simulated nodes: lost, slow, full or restarting.
+    /// Failures of simulated nodes, and faults of the API server for chosen clients.
     Chaos(crate::chaos::Chaos),
     /// A region of managed clusters, for the Azure CLI and SDKs.
     Cloud(crate::cloud::Cloud),

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use clap::Args;
 use comfy_table::{Table, presets};
+use kelson_bugfinder::faults::chaos::ChaosInterceptor;
 use kelson_client::kubeconfig;
 use kelson_client::region::wait_for_default_namespace;
 use kelson_common::shell_words::quote_path;
@@ -146,7 +147,8 @@ pub async fn run(options: DevOptions) -> Result<()> {
     });
     config.compaction_interval = options.etcd_compaction_interval;
     let kubelet_gates = standalone::kubelet_gates(config.features);
-    let gateway = Gateway::start(store.clone(), config).await.context("API server")?;
+    let gateway =
+        Gateway::start_with(store.clone(), config, Some(ChaosInterceptor::alone())).await.context("API server")?;
     let tls = certificates.server_tls(advertise.ip())?;
     gateways.start("API server", gateway.clone().serve(api_listener, tls, gateways.token()));
     let own = folder.path().join("kubeconfig");

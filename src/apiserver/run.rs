@@ -16,7 +16,7 @@ use super::reload::CertificateFiles;
 use super::values::FlagValues;
 use super::{certificates, settings, store};
 use crate::certificates::Certificates;
-use crate::envtest::Components;
+use crate::envtest::{Components, faults};
 use crate::{listen, shutdown};
 
 /// How long the store may be out of reach at the start. Installers start both at the same time.
@@ -117,9 +117,10 @@ async fn start(values: &FlagValues, store: Arc<RemoteStore>, config: kelson_kube
     if values.is_kelson() {
         return Gateway::start(store, config).await.context("API server");
     }
+    let interceptor = faults::from_environment();
     let deadline = tokio::time::Instant::now() + STORE_TIMEOUT;
     loop {
-        match Gateway::start(store.clone(), config.clone()).await {
+        match Gateway::start_with(store.clone(), config.clone(), interceptor.clone()).await {
             Ok(gateway) => {
                 gateway.wait_registered().await;
                 return Ok(gateway);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use kelson_bugfinder::faults::chaos::ChaosInterceptor;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::{Election, Error};
 use kelson_etcd::{LocalStore, ServerOptions};
@@ -228,7 +229,10 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         feature_gates::save_changes(&settings.folder, config.features)?;
     }
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
-    let gateway = Gateway::start(store, config).await.context("API server")?;
+    let names = settings.members.iter().map(|member| member.name.clone()).collect();
+    let chaos = ChaosInterceptor::of_member(store.clone(), &settings.id, &settings.name, names);
+    parts.clients.start("faults", chaos.clone().follow(parts.clients.token()));
+    let gateway = Gateway::start_with(store, config, Some(chaos)).await.context("API server")?;
     // Connections are accepted only when they can be served: until then clients are sent to other members.
     let listener = listen::on(address, "the port of the API server")?;
     let tls = certificates.server_tls(advertised)?;

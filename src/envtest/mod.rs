@@ -1,6 +1,7 @@
 //! `kelson envtest`: a directory with the three programs that envtest starts, as links.
 
 mod components;
+pub mod faults;
 mod links;
 mod selection;
 pub mod setup;

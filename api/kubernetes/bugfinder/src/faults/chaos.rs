@@ -3,6 +3,7 @@
 //! It is no resource, so no rule applies to it, and of the default roles only `cluster-admin` allows it.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -16,6 +17,7 @@ use kelson_wire::store::{Store, StoreError};
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::exchange::Answer;
@@ -173,14 +175,19 @@ impl ChaosInterceptor {
         Arc::default()
     }
 
-    /// For one of several API servers. It needs [`ChaosInterceptor::follow`].
-    pub fn of_member(store: Arc<dyn Store>, cluster: &str, member: &str) -> Arc<ChaosInterceptor> {
-        let members = Some(Members::new(store, cluster, member));
+    /// For the API server `member`, which is one of `all`. It needs [`ChaosInterceptor::follow`].
+    pub fn of_member(store: Arc<dyn Store>, cluster: &str, member: &str, all: Vec<String>) -> Arc<ChaosInterceptor> {
+        let members = (all.len() > 1).then(|| Members::new(store, cluster, member, all));
         Arc::new(ChaosInterceptor { members, ..ChaosInterceptor::default() })
     }
 
-    /// Applies the rules that any member has got. It never completes.
-    pub async fn follow(self: Arc<Self>) {
+    /// Applies the rules that any member has got, until `stop`.
+    pub async fn follow(self: Arc<Self>, stop: CancellationToken) -> Result<(), Infallible> {
+        stop.run_until_cancelled(self.keep_following()).await;
+        Ok(())
+    }
+
+    async fn keep_following(&self) {
         let Some(members) = &self.members else { return std::future::pending().await };
         loop {
             if let Err(error) = members.follow_once(|set| self.apply(set)).await {

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
-use kelson_wire::store::{Change, ListOptions, Store, StoreError, Written};
+use kelson_wire::store::{Change, Store, StoreError, Written};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -51,20 +51,17 @@ struct MemberReport {
 pub(super) struct Members {
     store: Arc<dyn Store>,
     rules_key: Bytes,
-    reports_prefix: Bytes,
     report_key: Bytes,
+    /// The key and the name of each member.
+    reports: Vec<(Bytes, String)>,
 }
 
 impl Members {
     /// The keys have the cluster's id, so that a fork does not inherit the rules.
-    pub fn new(store: Arc<dyn Store>, cluster: &str, member: &str) -> Members {
+    pub fn new(store: Arc<dyn Store>, cluster: &str, member: &str, all: Vec<String>) -> Members {
         let key = |rest: &str| Bytes::from(format!("/kelson/faults/{}/{rest}", cluster.trim_matches('/')));
-        Members {
-            store,
-            rules_key: key("rules"),
-            reports_prefix: key("members/"),
-            report_key: key(&format!("members/{member}")),
-        }
+        let reports = all.into_iter().map(|name| (key(&format!("members/{name}")), name)).collect();
+        Members { store, rules_key: key("rules"), report_key: key(&format!("members/{member}")), reports }
     }
 
     /// The rules and their revision.
@@ -91,7 +88,9 @@ impl Members {
 
         let report = serde_json::to_vec(&MemberReport { revision, counts: apply(&rules) }).unwrap_or_default();
         let expected = earlier.object.map_or(0, |object| object.mod_revision);
-        self.store.put(self.report_key.clone(), report.into(), expected, 0).await?;
+        if revision > 0 {
+            self.store.put(self.report_key.clone(), report.into(), expected, 0).await?;
+        }
 
         let mut changes = self.store.watch_values(self.rules_key.clone(), earlier.revision.max(revision) + 1).await?;
         let is_progress = |change: &Change| matches!(change, Change::Progress { .. });
@@ -105,13 +104,14 @@ impl Members {
         loop {
             let mut counts = Counts::new();
             let mut lagging = Vec::new();
-            for stored in self.store.list(self.reports_prefix.clone(), ListOptions::default()).await?.objects {
-                let report: MemberReport = serde_json::from_slice(&stored.value).unwrap_or_default();
+            for (key, name) in &self.reports {
+                let stored = self.store.get(key.clone()).await?.object.map(|object| object.value).unwrap_or_default();
+                let report: MemberReport = serde_json::from_slice(&stored).unwrap_or_default();
                 for (id, count) in report.counts {
                     *counts.entry(id).or_default() += count;
                 }
                 if report.revision < revision {
-                    lagging.push(String::from_utf8_lossy(&stored.key[self.reports_prefix.len()..]).into_owned());
+                    lagging.push(name.clone());
                 }
             }
 

@@ -1,0 +1,274 @@
+//! Builds an observation from the changes of stored objects. Callers pass the time.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Instant;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use kelson_objects::Object;
+use kelson_objects::meta::ObjectMeta;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::fields::{self, Fields};
+use super::finding::FindingKind;
+use super::ignore::Ignore;
+use super::mask::mask;
+use super::names::{self, ObjectName};
+use super::observation::{Checkpoint, Lifetime, ObjectChange, Observation, StepEnd};
+
+/// Most objects that a run may create or change. One more is an error.
+const MAX_LIFETIMES: usize = 50_000;
+
+/// Newest changes that are kept to explain endless writes, and the most fields that each names.
+const MAX_RECENT: usize = 2_000;
+const MAX_EFFECTS: usize = 4;
+
+/// Groups and kinds that record activity or allocations.
+const UNCOMPARED: &[(&str, &str)] = &[
+    ("", "Event"),
+    ("", "RangeAllocation"),
+    ("events.k8s.io", "Event"),
+    ("coordination.k8s.io", "Lease"),
+    ("coordination.k8s.io", "LeaseCandidate"),
+    ("networking.k8s.io", "IPAddress"),
+];
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Header {
+    api_version: String,
+    kind: String,
+    metadata: Value,
+}
+
+struct StoredObject {
+    name: ObjectName,
+    metadata: ObjectMeta,
+    text: Bytes,
+}
+
+/// An existing object that the run has changed.
+struct ChangedObject {
+    lifetime: usize,
+    fields: Fields,
+}
+
+pub(super) struct History {
+    pub observation: Observation,
+    pub last_change: Instant,
+    /// Both maps have the keys of the store.
+    unchanged: BTreeMap<Bytes, StoredObject>,
+    changed: BTreeMap<Bytes, ChangedObject>,
+    changes: u64,
+    recent: VecDeque<(Instant, ObjectChange)>,
+    /// The start of the run, and the time of each checkpoint.
+    step_starts: Vec<Instant>,
+}
+
+impl History {
+    pub fn new(rules: &[Ignore], now: Instant) -> History {
+        History {
+            observation: Observation { rules: rules.to_vec(), ..Observation::default() },
+            last_change: now,
+            unchanged: BTreeMap::new(),
+            changed: BTreeMap::new(),
+            changes: 0,
+            recent: VecDeque::new(),
+            step_starts: vec![now],
+        }
+    }
+
+    /// Adds an object that exists at the start.
+    pub fn load(&mut self, key: Bytes, value: &Bytes) {
+        if let Some(object) = self.read(value) {
+            self.observation.initial.insert(object.name.clone());
+            self.unchanged.insert(key, object);
+        }
+    }
+
+    /// A write that changes no field, or only ignored ones, leaves no trace.
+    pub fn put(&mut self, key: Bytes, value: &Bytes, now: Instant) -> anyhow::Result<()> {
+        let Some(object) = self.read(value) else { return Ok(()) };
+        let fields = self.fields_of(&object);
+        if self.unchanged.get(&key).is_some_and(|old| self.fields_of(old) == fields) {
+            return Ok(());
+        }
+        anyhow::ensure!(
+            self.observation.lifetimes.len() < MAX_LIFETIMES,
+            "the run changed more than {MAX_LIFETIMES} objects; use a smaller scenario, or ignore the kind {}",
+            object.name.kind
+        );
+
+        let change = match self.take(&key) {
+            Some(old) => ObjectChange { lifetime: old.lifetime, effects: effects(&old.fields, &fields) },
+            None => ObjectChange { lifetime: self.begin(&object, &fields), effects: vec!["created".to_owned()] },
+        };
+        let lifetime = change.lifetime;
+        if !change.effects.is_empty() {
+            self.observation.lifetimes[lifetime].parents.extend(parents(&object, &fields));
+            self.record(change, fields.contains_key("metadata.deletionTimestamp"), now);
+        }
+        self.changed.insert(key, ChangedObject { lifetime, fields });
+        Ok(())
+    }
+
+    pub fn delete(&mut self, key: &Bytes, now: Instant) {
+        if let Some(old) = self.take(key) {
+            self.record(ObjectChange { lifetime: old.lifetime, effects: vec!["deleted".to_owned()] }, true, now);
+        }
+    }
+
+    pub fn checkpoint(&mut self, step: &str, end: StepEnd, now: Instant) {
+        let Observation { lifetimes, nodes, checkpoints, .. } = &mut self.observation;
+        let objects = self.changed.values().map(|ChangedObject { lifetime, fields }| {
+            (*lifetime, fields::normalize(&lifetimes[*lifetime].name, fields, nodes))
+        });
+
+        let start = self.step_starts[checkpoints.len()];
+        let middle = start + now.duration_since(start) / 2;
+        let late = self.recent.iter().filter(|(at, _)| end != StepEnd::Settled && *at >= middle);
+        let late_changes = late.map(|(_, change)| change.clone()).collect();
+
+        let step = step.to_owned();
+        checkpoints.push(Checkpoint { step, end, changes: self.changes, objects: objects.collect(), late_changes });
+        self.step_starts.push(now);
+    }
+
+    /// Replaces the newest checkpoint.
+    pub fn retake(&mut self, end: StepEnd, now: Instant) {
+        if let Some(old) = self.observation.checkpoints.pop() {
+            self.step_starts.pop();
+            self.checkpoint(&old.step, end, now);
+        }
+    }
+
+    /// `None` for ignored objects, and for records of the API server that are no objects. Generated names, nodes and
+    /// Secrets are noted even if they are ignored, because other objects refer to them.
+    fn read(&mut self, value: &Bytes) -> Option<StoredObject> {
+        let text = kelson_schema::protobuf::stored_json(value).ok()?;
+        let header: Header = serde_json::from_slice(&text).ok()?;
+        let group = header.api_version.split_once('/').map_or("", |(group, _)| group);
+        let metadata = ObjectMeta::of(&header.metadata);
+        if metadata.name().is_empty() || UNCOMPARED.contains(&(group, &header.kind)) {
+            return None;
+        }
+
+        let name = ObjectName {
+            kind: header.kind,
+            group: group.to_owned(),
+            namespace: metadata.namespace().to_owned(),
+            name: metadata.name().to_owned(),
+        };
+        let Observation { generated, nodes, secrets, rules, .. } = &mut self.observation;
+        generated.extend(names::generated_words(metadata));
+        if name.is_core("Node") {
+            nodes.insert(name.name.clone());
+        }
+        if name.is_core("Secret") {
+            for encoded in secret_values(&mut fields::flatten(&serde_json::from_slice(&text).ok()?)) {
+                let plain = decode(encoded);
+                secrets.insert(encoded);
+                secrets.insert(&plain);
+                secrets.insert(&mask(&plain, nodes));
+            }
+        }
+
+        // Each fork's API server publishes its own port.
+        let is_own_address = name.kind.starts_with("Endpoint") && name.namespace == "default" && name.name == "kubernetes";
+        let is_ignored = is_own_address || rules.iter().any(|rule| rule.covers_object(&name));
+        (!is_ignored).then(|| StoredObject { name, metadata: header.metadata.into(), text })
+    }
+
+    fn fields_of(&self, object: &StoredObject) -> Fields {
+        let mut fields = fields::flatten(&serde_json::from_slice(&object.text).unwrap_or_default());
+        if object.name.is_core("Secret") {
+            secret_values(&mut fields).for_each(|value| *value = decode(value));
+        }
+        if object.name.is_core("Node") {
+            fields.retain(|path, _| !path.starts_with("status."));
+        }
+
+        let is_ignored = |path: &str| self.observation.rules.iter().any(|rule| rule.covers_field(&object.name, path));
+        fields.retain(|path, _| path == "metadata.deletionTimestamp" || !is_ignored(path));
+        fields
+    }
+
+    /// Removes the object that is about to change.
+    fn take(&mut self, key: &Bytes) -> Option<ChangedObject> {
+        let Some(object) = self.unchanged.remove(key) else { return self.changed.remove(key) };
+        let fields = self.fields_of(&object);
+        let lifetime = self.begin(&object, &fields);
+        let initial = fields::normalize(&object.name, &fields, &self.observation.nodes);
+        self.observation.lifetimes[lifetime].initial = Some(initial);
+        Some(ChangedObject { lifetime, fields })
+    }
+
+    fn begin(&mut self, object: &StoredObject, fields: &Fields) -> usize {
+        let parents = parents(object, fields);
+        self.observation.lifetimes.push(Lifetime {
+            name: object.name.clone(),
+            creator: Vec::from_iter(parents.iter().map(ObjectName::to_string)).join(", "),
+            parents,
+            initial: None,
+            first_change: self.changes + 1,
+            deletion: None,
+        });
+        self.observation.lifetimes.len() - 1
+    }
+
+    fn record(&mut self, change: ObjectChange, is_deleted: bool, now: Instant) {
+        self.changes += 1;
+        let lifetime = &mut self.observation.lifetimes[change.lifetime];
+        if is_deleted {
+            lifetime.deletion.get_or_insert(self.changes);
+        }
+        if self.observation.rules.iter().any(|rule| rule.covers_finding(&lifetime.name, FindingKind::EndlessWrites)) {
+            return;
+        }
+
+        self.last_change = now;
+        if self.recent.len() == MAX_RECENT {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((now, change));
+    }
+}
+
+fn secret_values(fields: &mut Fields) -> impl Iterator<Item = &mut String> {
+    fields.iter_mut().filter(|(path, _)| path.starts_with("data.")).flat_map(|(_, values)| values)
+}
+
+/// Binary values stay in base64.
+fn decode(encoded: &str) -> String {
+    let plain = STANDARD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    plain.unwrap_or_else(|| encoded.to_owned())
+}
+
+/// The generation does not count, because it also grows with ignored fields.
+fn effects(old: &Fields, new: &Fields) -> Vec<String> {
+    let changed = fields::differing(old, new).into_iter().filter(|path| *path != "metadata.generation");
+    changed.take(MAX_EFFECTS).map(|path| format!("{path} changed")).collect()
+}
+
+fn parents(object: &StoredObject, fields: &Fields) -> BTreeSet<ObjectName> {
+    let parent = |kind: &str, namespace: &str, name: &str| ObjectName {
+        kind: kind.to_owned(),
+        group: String::new(),
+        namespace: namespace.to_owned(),
+        name: name.to_owned(),
+    };
+    let namespace = &object.name.namespace;
+    let owners = object.metadata.owner_references().iter();
+    let mut parents = BTreeSet::from_iter(owners.map(|owner| parent(owner.kind(), namespace, owner.name())));
+
+    if object.name.is_core("Endpoints") {
+        parents.insert(parent("Service", namespace, &object.name.name));
+    }
+    if object.name.is_core("PersistentVolume") {
+        let claim = fields::first(fields, "spec.claimRef.namespace").zip(fields::first(fields, "spec.claimRef.name"));
+        parents.extend(claim.map(|(namespace, name)| parent("PersistentVolumeClaim", namespace, name)));
+    }
+    parents
+}

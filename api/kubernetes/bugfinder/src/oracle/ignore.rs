@@ -1,0 +1,70 @@
+//! The `ignore` rules of a scenario.
+
+use serde::{Deserialize, Serialize};
+
+use super::finding::FindingKind;
+use super::names::ObjectName;
+
+/// Objects, fields or findings that a check leaves out.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Rule")]
+pub struct Ignore(Rule);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Rule {
+    kind: Option<String>,
+    namespace: Option<String>,
+    name: Option<String>,
+    fields: Vec<String>,
+    findings: Vec<FindingKind>,
+}
+
+impl TryFrom<Rule> for Ignore {
+    type Error = &'static str;
+
+    fn try_from(rule: Rule) -> Result<Ignore, &'static str> {
+        if rule == Rule::default() {
+            return Err("an empty rule would ignore everything; give it kind, namespace, name, fields or findings");
+        }
+        if rule.fields.iter().any(|field| field.is_empty() || field.starts_with(['.', '/', '$', '{'])) {
+            return Err("write a field as findings show it, such as status.conditions[Ready].message");
+        }
+        Ok(Ignore(rule))
+    }
+}
+
+impl Ignore {
+    fn selects(&self, object: &ObjectName) -> bool {
+        let Rule { kind, namespace, name, .. } = &self.0;
+        kind.as_ref().is_none_or(|kind| glob(&kind.to_lowercase(), &object.kind.to_lowercase()))
+            && namespace.as_ref().is_none_or(|namespace| glob(namespace, &object.namespace))
+            && name.as_ref().is_none_or(|name| glob(name, &object.name))
+    }
+
+    pub(super) fn covers_object(&self, object: &ObjectName) -> bool {
+        self.0.fields.is_empty() && self.0.findings.is_empty() && self.selects(object)
+    }
+
+    pub(super) fn covers_finding(&self, object: &ObjectName, kind: FindingKind) -> bool {
+        self.0.findings.contains(&kind) && self.selects(object)
+    }
+
+    /// A field covers those below it, and may leave out the keys of list elements.
+    pub(super) fn covers_field(&self, object: &ObjectName, path: &str) -> bool {
+        let covers = |path: &str| {
+            let mut ends = path.match_indices(['.', '[']).map(|(at, _)| at).chain([path.len()]);
+            ends.any(|end| self.0.fields.iter().any(|field| glob(field, &path[..end])))
+        };
+        let without_keys = || path.split(['[', ']']).step_by(2).collect::<String>();
+        !self.0.fields.is_empty() && self.selects(object) && (covers(path) || covers(&without_keys()))
+    }
+}
+
+/// `*` stands for any text.
+fn glob(pattern: &str, text: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let Some(inner) = text.strip_prefix(prefix).and_then(|text| text.strip_suffix(suffix)) else { return false };
+    middle.split('*').try_fold(inner, |text, part| Some(text.split_once(part)?.1)).is_some()
+}

@@ -1,0 +1,34 @@
+//! The test oracle: it decides whether a run with faults ended like the runs without.
+//!
+//! A `Recorder` follows the store during a run and yields an `Observation`. A `Baseline` holds those of the clean runs
+//! and judges others. Comparing states and deletions with reference runs is the idea of Sieve
+//! (<https://github.com/sieve-project/sieve>).
+//!
+//! Invariants, tested with generated clusters:
+//!
+//! - Other generated names, ids, times, addresses, nodes and orders yield no finding.
+//! - One planted difference yields one finding, whose signature does not depend on any of these.
+//! - No finding contains a value of a Secret.
+
+mod baseline;
+mod causes;
+mod difference;
+mod fields;
+mod finding;
+mod history;
+mod ignore;
+mod liveness;
+mod mask;
+mod names;
+mod observation;
+mod recorder;
+mod secrets;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub(crate) use baseline::Baseline;
+pub use finding::{Finding, FindingKind};
+pub use ignore::Ignore;
+pub(crate) use observation::{Observation, StepEnd};
+pub(crate) use recorder::Recorder;

@@ -1,0 +1,115 @@
+//! Counts and sentences that all formats share.
+
+use std::collections::BTreeMap;
+
+use super::model::{Failure, Report, Run};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Passed,
+    Failed,
+    Unconfirmed,
+    NotReached,
+    Error,
+}
+
+/// The names of the outcomes, in their order.
+pub(super) const OUTCOMES: [&str; 5] = ["passed", "failed", "unconfirmed", "not reached", "error"];
+
+impl Run {
+    pub(super) fn outcome(&self) -> Outcome {
+        if self.error.is_some() {
+            Outcome::Error
+        } else if self.unconfirmed {
+            Outcome::Unconfirmed
+        } else if !self.signatures.is_empty() {
+            Outcome::Failed
+        } else if self.injected {
+            Outcome::Passed
+        } else {
+            Outcome::NotReached
+        }
+    }
+
+    pub(super) fn remark(&self) -> String {
+        self.error.clone().unwrap_or_else(|| self.signatures.join("; "))
+    }
+
+    pub(super) fn has(&self, failure: &Failure) -> bool {
+        self.outcome() == Outcome::Failed && self.signatures.iter().any(|signature| signature == failure.signature())
+    }
+}
+
+impl Failure {
+    pub(super) fn signature(&self) -> &str {
+        self.findings.first().map_or("", |finding| &finding.signature)
+    }
+
+    pub(super) fn cause(&self) -> String {
+        if self.faults.is_empty() { "none: it happens in a clean run".to_owned() } else { self.faults.join("; ") }
+    }
+}
+
+impl Report {
+    /// The number of runs with each outcome, for each kind of fault.
+    pub(super) fn counts(&self) -> BTreeMap<&str, [usize; OUTCOMES.len()]> {
+        let mut counts: BTreeMap<&str, [usize; OUTCOMES.len()]> = BTreeMap::new();
+        for run in &self.runs {
+            counts.entry(&run.fault).or_default()[run.outcome() as usize] += 1;
+        }
+        counts
+    }
+
+    pub(super) fn count(&self, outcome: Outcome) -> usize {
+        self.runs.iter().filter(|run| run.outcome() == outcome).count()
+    }
+
+    pub(super) fn has_passed(&self) -> bool {
+        self.failures.is_empty() && self.count(Outcome::Failed) + self.count(Outcome::Error) == 0
+    }
+
+    pub(super) fn verdict(&self) -> String {
+        let found = match (self.failures.len(), self.count(Outcome::Failed)) {
+            (0, 0) => "No failures".to_owned(),
+            (0, runs) => counted(runs, "failed run"),
+            (failures, _) => counted(failures, "failure"),
+        };
+        match self.count(Outcome::Error) {
+            0 => found,
+            errors => format!("{found}, and {} with an error", counted(errors, "run")),
+        }
+    }
+
+    pub(super) fn extent(&self) -> String {
+        let runs = if self.runs.len() < self.planned_runs {
+            format!("{} of {}", self.runs.len(), counted(self.planned_runs, "run"))
+        } else {
+            counted(self.runs.len(), "run")
+        };
+        let clean = counted(self.clean_runs, "clean run");
+        let writes = counted(self.writes, "write");
+        format!("{clean} with {writes}, {runs} with faults, {:.0} s, seed {}", self.duration.as_secs_f64(), self.seed)
+    }
+
+    pub(super) fn frequency(&self, failure: &Failure) -> String {
+        let attempts = format!("in {} of {}", failure.reproduced, counted(failure.attempts, "attempt"));
+        match self.runs.iter().filter(|run| run.has(failure)).count() {
+            0 | 1 => attempts,
+            runs => format!("{attempts}, and in {}", counted(runs - 1, "other run")),
+        }
+    }
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Replaces the characters that control a terminal, or that XML forbids.
+pub(super) fn printable(text: &str) -> String {
+    let is_allowed = |letter: char| match letter {
+        '\n' | '\t' => true,
+        '\u{fffe}' | '\u{ffff}' => false,
+        _ => !letter.is_control(),
+    };
+    text.replace(|letter| !is_allowed(letter), "\u{fffd}")
+}

@@ -194,7 +194,9 @@ impl Comparison<'_> {
         let survivors = self.run.survivors(identity);
         let deletions = self.run.step_deletions(identity).len();
         self.clean.iter().all(|view| {
-            view.is_single_step && survivors > view.survivors(identity) && deletions < view.step_deletions(identity).len()
+            view.is_single_step
+                && survivors > view.survivors(identity)
+                && deletions < view.step_deletions(identity).len()
         })
     }
 

@@ -176,7 +176,8 @@ impl History {
         }
 
         // Each fork's API server publishes its own port.
-        let is_own_address = name.kind.starts_with("Endpoint") && name.namespace == "default" && name.name == "kubernetes";
+        let is_own_address =
+            name.kind.starts_with("Endpoint") && name.namespace == "default" && name.name == "kubernetes";
         let is_ignored = is_own_address || rules.iter().any(|rule| rule.covers_object(&name));
         (!is_ignored).then(|| StoredObject { name, metadata: header.metadata.into(), text })
     }

@@ -49,7 +49,8 @@ fn repeated_changes(view: &View, identity: &Identity, changes: &[&ObjectChange])
     if counts.keys().all(|effect| effect.starts_with("status.")) {
         symptom.influence = Influence::Derived;
     }
-    let details = counts.iter().map(|(effect, count)| format!("{effect} in {count} of the last {} writes", changes.len()));
+    let details =
+        counts.iter().map(|(effect, count)| format!("{effect} in {count} of the last {} writes", changes.len()));
     symptom.finding.details = details.collect();
     Some(symptom)
 }

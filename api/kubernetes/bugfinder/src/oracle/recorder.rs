@@ -105,7 +105,11 @@ impl Drop for Recorder {
     }
 }
 
-async fn follow(mut changes: Changes, history: &Mutex<History>, sender: &watch::Sender<Progress>) -> anyhow::Result<()> {
+async fn follow(
+    mut changes: Changes,
+    history: &Mutex<History>,
+    sender: &watch::Sender<Progress>,
+) -> anyhow::Result<()> {
     while let Some(batch) = changes.next().await {
         let mut history = history.lock();
         for change in batch.context("the watch of the cluster failed")? {

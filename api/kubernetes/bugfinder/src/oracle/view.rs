@@ -60,13 +60,18 @@ pub(super) fn masked_names(run: &Observation) -> Vec<String> {
 
 impl<'a> View<'a> {
     /// The view is of the last of `steps`. `all` has the runs that are compared, including `run`.
-    pub fn new(run: &'a Observation, steps: RangeInclusive<usize>, all: &[&'a Observation], patterns: &Patterns) -> View<'a> {
+    pub fn new(
+        run: &'a Observation,
+        steps: RangeInclusive<usize>,
+        all: &[&'a Observation],
+        patterns: &Patterns,
+    ) -> View<'a> {
         let checkpoint = &run.checkpoints[*steps.end()];
         let names = masked_names(run);
         let learnt = names.iter().flat_map(|name| patterns.random_words(name)).map(String::from).collect();
         let step_start = run.checkpoints[..*steps.start()].last().map_or(0, |previous| previous.changes);
         let is_single_step = steps.start() == steps.end();
-let mut view = View { run, checkpoint, is_single_step, groups: BTreeMap::new(), step_start, learnt };
+        let mut view = View { run, checkpoint, is_single_step, groups: BTreeMap::new(), step_start, learnt };
 
         // An object that the cluster creates while it starts can precede one recording and not another.
         let starts_alike =

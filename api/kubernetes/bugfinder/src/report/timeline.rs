@@ -25,7 +25,8 @@ impl EntryKind {
 pub(super) fn lines(entries: &[Entry], context: usize) -> Vec<Line> {
     let mut lines = Vec::new();
     for sequence in entries.chunk_by(|left, right| left.kind == right.kind) {
-        let repeats = Vec::from_iter(sequence.chunk_by(|left, right| left.text == right.text && left.result == right.result));
+        let repeats =
+            Vec::from_iter(sequence.chunk_by(|left, right| left.text == right.text && left.result == right.result));
         if sequence[0].kind != EntryKind::Write || repeats.len() <= 2 * context + 1 {
             lines.extend(repeats.into_iter().map(merge));
             continue;

@@ -1,7 +1,8 @@
 //! Leases for objects that expire: Events.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use kelson_wire::clock::Instant;
 use kelson_wire::store::Store;
 use tokio::sync::Mutex;
 

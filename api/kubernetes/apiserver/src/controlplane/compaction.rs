@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::store::{Store, StoreError, Written};
 
 /// Key through which API servers agree; kube-apiserver's own.
@@ -26,13 +27,24 @@ struct Compactor {
 
 /// Longest time for which the cache of an idle resource keeps its revision.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+/// Least real time between two compactions while the cluster's clock is advanced. Clients page through lists in real
+/// time, but the writes of many days would fill the store.
+const MIN_REAL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Waits for `pause` in the cluster's time. An advance shortens it to no less than `least` in real time.
+async fn wait(pause: Duration, least: Duration) {
+    let Some(due) = Instant::now().checked_add(pause) else { return std::future::pending().await };
+    let earliest = tokio::time::Instant::now() + least.min(pause);
+    clock::sleep_at_least("compaction", due, None).await;
+    tokio::time::sleep_until(earliest).await;
+}
 
 /// Keeps the revisions of idle caches ahead of compactions at `interval` (zero: only others compact), so that their
 /// watches can resume after a lost connection. Their bookmarks advance with them.
 pub async fn advance_caches(store: Arc<dyn Store>, interval: Duration) {
     let pause = if interval.is_zero() { PROGRESS_INTERVAL } else { PROGRESS_INTERVAL.min(interval / 2) };
     loop {
-        tokio::time::sleep(pause).await;
+        wait(pause, MIN_REAL_INTERVAL / 2).await;
         // The reflectors report a store that fails.
         let _ = store.request_progress().await;
     }
@@ -43,7 +55,7 @@ pub async fn advance_caches(store: Arc<dyn Store>, interval: Duration) {
 pub async fn run(store: Arc<dyn Store>, interval: Duration, compacted: Arc<AtomicI64>) {
     let mut compactor = Compactor::default();
     loop {
-        tokio::time::sleep(interval).await;
+        wait(interval, MIN_REAL_INTERVAL).await;
         match compactor.take_turn(&*store).await {
             Ok(0) => {}
             Ok(revision) => tracing::debug!(revision, "store compacted"),

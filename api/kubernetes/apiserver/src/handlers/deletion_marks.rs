@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
@@ -74,7 +75,7 @@ impl DeletionMarks {
         if self.is_pending(resource, options) {
             return DeletionStep::Leave;
         }
-        let now = SystemTime::now();
+        let now = clock::now();
         let terminating = self.end.as_str().map(|end| timestamp::parse(end).unwrap_or(now));
         let (end, grace) = match (terminating, self.running_grace(resource)) {
             (None, _) => {
@@ -105,7 +106,7 @@ impl DeletionMarks {
             true => with_collector_finalizer(&self.finalizers, None),
             false => self.finalizers.clone(),
         };
-        self.ending(SystemTime::now(), 0, finalizers)
+        self.ending(clock::now(), 0, finalizers)
     }
 
     /// The marks with an end. The first one counts as a new generation.

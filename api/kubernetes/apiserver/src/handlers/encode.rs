@@ -1,11 +1,11 @@
 //! Objects on their way out, in the form that was asked for.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use kelson_schema::features::FeatureGates;
+use kelson_wire::clock;
 use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
@@ -216,7 +216,7 @@ impl Rows {
     /// 500 if the text is no object.
     pub fn append(&self, text: &[u8], to: &mut Vec<u8>) -> ApiResult<()> {
         if self.is_scale {
-            let written = table::write_row("autoscaling", "scales", text, SystemTime::now(), Include::None, to);
+            let written = table::write_row("autoscaling", "scales", text, clock::now(), Include::None, to);
             written.map_err(StatusError::internal)?;
         } else {
             self.gates.sync_scope(|| strategy::append_row(&self.resource, text, to))?;

@@ -11,6 +11,7 @@ use http::{Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
+use kelson_wire::clock;
 use kelson_wire::kube::{Body, BoxError, full};
 use rand::Rng;
 use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
@@ -255,7 +256,7 @@ impl Open {
     /// at the end of the watch.
     async fn wait(&mut self, reached: i64) -> ControlFlow<Option<Bytes>> {
         self.owed_pulls = 0;
-        let takes_turns = !self.is_control_plane && self.watcher.is_one_of_many();
+        let takes_turns = !self.is_control_plane && self.watcher.is_one_of_many() && !clock::is_held();
         let changed = async { if takes_turns { self.watcher.turn().await } else { self.watcher.changed().await } };
         let bookmark = async {
             match &mut self.bookmarks {
@@ -279,7 +280,7 @@ impl Open {
             return ControlFlow::Continue(());
         }
         let deadline = self.deadline.deadline();
-        let pace = self.pace.as_ref().filter(|_| !takes_turns && next.is_continue());
+        let pace = self.pace.as_ref().filter(|_| !takes_turns && next.is_continue() && !clock::is_held());
         if let Some(until) = pace.and_then(|pace| pace.delay(Instant::now(), deadline)) {
             Box::pin(self.pause(until)).await;
         }

@@ -2,11 +2,10 @@
 //!
 //! Handlers do not know whether a resource is built in or custom; this module does.
 
-use std::time::SystemTime;
-
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use kelson_schema::features::drop_disabled_fields;
+use kelson_wire::clock;
 use kelson_wire::kube::GroupVersion;
 use serde_json::Value;
 
@@ -284,7 +283,7 @@ pub fn columns(resource: &Resource) -> &Value {
 /// # Errors
 /// 500 if the text is no object.
 pub fn append_row(resource: &Resource, text: &[u8], to: &mut Vec<u8>) -> ApiResult<()> {
-    let now = SystemTime::now();
+    let now = clock::now();
     let written = match &resource.object {
         ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, Include::None, to),
         ObjectType::Custom(object) => serde_json::from_slice::<Value>(text)

@@ -1,9 +1,10 @@
 //! `serviceaccounts/token`: signs a token for a service account.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use http::{Response, StatusCode};
 use kelson_schema::features::{self, Gate};
+use kelson_wire::clock;
 use kelson_wire::kube::{Body, GroupVersion, timestamp};
 use serde_json::{Value, json};
 
@@ -81,7 +82,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>
         request.notes.warn(format!("requested expiration of {expiration} seconds shortened to {longest} seconds"));
         expiration = longest;
     }
-    let now = SystemTime::now();
+    let now = clock::now();
     let seconds = now.duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
     let mut life = expiration;
     if config.extend_token_expiration && claims.pod.is_some() && expiration == POD_TOKEN_EXPIRATION && own {

@@ -11,6 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::transport::{Body, BoxError, Transport};
+use crate::clock::activity::Busy;
 
 /// Characters that need no escape in a query value.
 const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
@@ -411,6 +412,7 @@ impl Client {
     #[inline(never)]
     fn open_watch(&self, path: String, accept: &'static str) -> BoxFuture<'_, Result<Body, ApiError>> {
         Box::pin(async move {
+            let _busy = self.busy(&Method::GET, &path);
             let mut request = self.request(Method::GET, path, accept, "", Bytes::new())?;
             if self.omits_managed_fields {
                 request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
@@ -434,9 +436,15 @@ impl Client {
         body: Bytes,
     ) -> Fetch<'_> {
         Box::pin(async move {
+            let _busy = self.busy(&method, &path);
             let request = self.request(method, path, accept, media_type, body)?;
             collect(self.send(request).await?).await
         })
+    }
+
+    /// Makes an advance of the clock wait for a request.
+    fn busy(&self, method: &Method, path: &str) -> Busy {
+        Busy::new(|| [self.name(), ": ", method.as_str(), " ", path].concat())
     }
 
     /// Returns the body of a successful response.

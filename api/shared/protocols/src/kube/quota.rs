@@ -2,7 +2,7 @@
 //! recounts the existing ones ("Resource Quotas" of the Kubernetes documentation).
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use kelson_objects::core::{
     Container, ContainerStatus, PersistentVolumeClaim, Pod, PodAffinityTerm, ResourceQuota, ResourceRequirements,
@@ -142,7 +142,7 @@ fn is_finished(pod: &Pod) -> bool {
     let grace = pod.metadata().deletion_grace_period_seconds();
     let grace = grace.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
     let end = deleted.zip(grace).and_then(|(deleted, grace)| deleted.checked_add(grace));
-    end.is_some_and(|end| SystemTime::now() > end)
+    end.is_some_and(|end| crate::clock::now() > end)
 }
 
 /// The names under which quotas count requests and limits.

@@ -253,6 +253,7 @@ impl Reflector {
 async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, ApiError> {
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame.map_err(ApiError::Transport)?.into_data() {
+            crate::clock::activity::note_input();
             return Ok(Some(data));
         }
     }

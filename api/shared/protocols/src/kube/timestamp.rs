@@ -63,9 +63,9 @@ pub fn is_normal(text: &str, is_micro: bool) -> bool {
     (1970..9999).contains(&year) && date.is_ok() && hour < 24 && minute < 60 && second < 60
 }
 
-/// The current time, in whole seconds.
+/// The cluster's time, in whole seconds.
 pub fn now() -> String {
-    format(SystemTime::now())
+    format(crate::clock::now())
 }
 
 /// Reads either form. `None` if it is neither.

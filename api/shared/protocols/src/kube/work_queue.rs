@@ -2,16 +2,17 @@
 //! key.
 //!
 //! A key is contained at most once and is processed by one worker at a time. So the number of existing objects bounds
-//! the size of the queue.
+//! the size of the queue. All delays are in the cluster's time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
-use tokio::time::Instant;
+
+use crate::clock::{self, Instant};
 
 /// Key of a work item, mostly `namespace/name`.
 pub type Key = Arc<str>;
@@ -38,6 +39,7 @@ pub struct WorkQueue {
     waiting: tokio::sync::Mutex<()>,
     /// Minimum time between two runs of one key. It combines a burst of events into few runs.
     interval: Duration,
+    name: OnceLock<&'static str>,
 }
 
 #[derive(Default)]
@@ -107,7 +109,13 @@ impl WorkQueue {
             wake: Notify::new(),
             waiting: tokio::sync::Mutex::new(()),
             interval,
+            name: OnceLock::new(),
         }
+    }
+
+    /// Sets the name under which an advance of the clock reports the timers. Only the first call has an effect.
+    pub fn set_name(&self, name: &'static str) {
+        self.name.get_or_init(|| name);
     }
 
     /// Adds a key if it is not queued yet. A key that has just run waits for the rest of the interval.
@@ -144,9 +152,11 @@ impl WorkQueue {
                 state.timers.keys().next().map(|(at, _)| *at)
             };
             match deadline {
-                Some(at) => {
-                    let _ = tokio::time::timeout_at(at, woken).await;
-                }
+                Some(at) => tokio::select! {
+                    biased;
+                    () = woken => {}
+                    () = clock::sleep_until(self.name.get().unwrap_or(&"work queue"), at) => {}
+                },
                 None => woken.await,
             }
         }
@@ -292,7 +302,7 @@ impl State {
         let next = |started: &mut Instant| *started = (*started + interval).clamp(now, latest);
         self.started.entry(key.clone()).and_modify(next).or_insert(now);
         if self.started.len() > self.prune_at {
-            self.started.retain(|_, started| now.duration_since(*started) < interval);
+            self.started.retain(|_, started| now - *started < interval);
             self.prune_at = (2 * self.started.len()).max(PRUNE_FLOOR);
         }
     }

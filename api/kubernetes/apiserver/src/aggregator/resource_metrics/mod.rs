@@ -6,9 +6,10 @@
 mod samples;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use http::Response;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::{Body, timestamp};
 use serde_json::{Value, json};
 

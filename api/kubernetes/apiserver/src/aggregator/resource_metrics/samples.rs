@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::{StreamExt, stream};
 use http::Request;
+use kelson_wire::clock;
 use kelson_wire::kube::full;
 use serde_json::Value;
 
@@ -44,7 +45,7 @@ pub(super) struct Samples {
 
 impl Samples {
     fn new() -> Samples {
-        Samples { at: SystemTime::now(), nodes: HashMap::new(), pods: HashMap::new() }
+        Samples { at: clock::now(), nodes: HashMap::new(), pods: HashMap::new() }
     }
 
     /// Adds a kubelet's summary. A kubelet that simulates several nodes has their summaries in `nodes`.

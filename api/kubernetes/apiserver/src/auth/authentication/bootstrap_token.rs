@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kelson_objects::core::Secret;
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use sha2::{Digest, Sha256};
 
@@ -22,7 +23,7 @@ pub async fn user(cluster: &ClusterState, token: &str) -> Option<User> {
     let name = format!("bootstrap-token-{id}");
     let object = cluster.read(&cluster.core.secrets, "kube-system", &name).await.ok()??;
     let object: Secret = serde_json::from_slice(&object).ok()?;
-    match groups(&object, id, secret, SystemTime::now()) {
+    match groups(&object, id, secret, clock::now()) {
         Ok(groups) => Some(User { name: format!("system:bootstrap:{id}"), groups, ..User::default() }),
         Err(why) => {
             tracing::debug!(secret = name, "a bootstrap token is refused: the secret {why}");

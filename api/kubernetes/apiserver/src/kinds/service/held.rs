@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kelson_common::cidr::parse_ip_sloppy;
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::{StoreError, Written};
 use serde_json::{Value, json};
@@ -90,7 +91,7 @@ impl Record {
         is_used: impl Fn(&Held) -> bool,
     ) -> Result<bool, StoreError> {
         let created = timestamp::parse(metadata_text(&self.0, "creationTimestamp"));
-        let age = created.and_then(|created| SystemTime::now().duration_since(created).ok());
+        let age = created.and_then(|created| clock::now().duration_since(created).ok());
         if age.is_none_or(|age| age < longest_write(cluster)) {
             return Ok(false);
         }

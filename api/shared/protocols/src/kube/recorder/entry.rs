@@ -30,6 +30,8 @@ pub(super) struct Entry {
     pub message: String,
     pub host: String,
     pub at: SystemTime,
+    /// Makes the name unique, also while the cluster's clock is held.
+    pub real_time: SystemTime,
 }
 
 /// Hash of everything that equal events have in common.
@@ -83,7 +85,7 @@ impl Entry {
 
     /// The name of a new Event.
     pub fn name(&self) -> String {
-        let nanos = self.at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+        let nanos = self.real_time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
         format!("{}.{nanos:x}", self.regarding.name)
     }
 

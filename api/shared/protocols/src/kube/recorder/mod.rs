@@ -76,13 +76,16 @@ impl Recorder {
         message: &str,
         host: &str,
     ) {
-        let at = SystemTime::now();
-        if !self.take_token(at) {
+        // The rate is in real time, so that an advance of the clock is not slowed down by Events.
+        let real_time = SystemTime::now();
+        if !self.take_token(real_time) {
             self.shared.dropped.fetch_add(1, Ordering::Relaxed);
             return;
         }
         let message = message[..message.floor_char_boundary(MAX_MESSAGE)].to_string();
-        let entry = Entry { regarding: regarding.clone(), kind, reason, message, host: host.to_string(), at };
+        let at = crate::clock::now();
+        let entry =
+            Entry { regarding: regarding.clone(), kind, reason, message, host: host.to_string(), at, real_time };
         let queue = self.shared.queue.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(QUEUE);
             tokio::spawn(Writer::new(self.shared.client.clone(), self.shared.component).run(receiver, &FLUSH));

@@ -119,13 +119,16 @@ impl Writer {
                 backlog = Some(flush.batches.read().await);
             }
             let now = Instant::now();
-            let Some(tick) = pacer.next_tick(PERIOD, now).or(flush.is_requested.is_cancelled().then_some(now)) else {
+            let is_urgent = flush.is_requested.is_cancelled() || crate::clock::is_held();
+            let Some(tick) = pacer.next_tick(PERIOD, now).or(is_urgent.then_some(now)) else {
                 pacer.count(1, now);
                 self.write(&first).await;
                 continue;
             };
             let mut batch = vec![first];
-            let _ = flush.is_requested.run_until_cancelled(timeout_at(tick, collect(&mut queue, &mut batch))).await;
+            if !is_urgent {
+                let _ = flush.is_requested.run_until_cancelled(timeout_at(tick, collect(&mut queue, &mut batch))).await;
+            }
             while batch.len() < MAX_BATCH
                 && let Ok(entry) = queue.try_recv()
             {
@@ -204,7 +207,7 @@ mod tests {
     fn entry(object: &str, reason: &'static str, message: &str) -> Entry {
         let regarding = ObjectReference { kind: "Pod".into(), name: object.into(), ..Default::default() };
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
-        Entry { regarding, kind: "Normal", reason, message: message.into(), host: String::new(), at }
+        Entry { regarding, kind: "Normal", reason, message: message.into(), host: String::new(), at, real_time: at }
     }
 
     #[test]

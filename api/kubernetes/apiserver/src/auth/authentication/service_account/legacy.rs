@@ -1,12 +1,11 @@
 //! Tokens without an end that are kept in Secrets of the type `kubernetes.io/service-account-token`. The token
 //! controller signs them. They are valid as long as the Secret holds them.
 
-use std::time::SystemTime;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kelson_objects::Object;
 use kelson_objects::core::{Secret, ServiceAccount};
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -75,7 +74,7 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str)
 
 /// Labels the Secret with the day of its use, so that unused ones can be found.
 async fn record_use(cluster: &ClusterState, claims: &TokenClaims, last: &str) {
-    let now = timestamp::format(SystemTime::now());
+    let now = timestamp::format(clock::now());
     let today = now.split('T').next().unwrap_or_default();
     if last == today {
         return;

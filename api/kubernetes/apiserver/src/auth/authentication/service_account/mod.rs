@@ -9,10 +9,11 @@ mod legacy;
 mod validate;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use kelson_common::tls::jws::{self, Base64Rules, CompactToken, JwsPrivateKey, JwsPublicKey};
 use kelson_generic::authentication::{ExternalSigner, VerifyingKey};
+use kelson_wire::clock;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use serde::Deserialize;
@@ -263,7 +264,7 @@ impl ServiceAccountTokens {
                 quoted(wanted)
             )));
         }
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
+        let now = clock::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
         let user = if claims.iss == legacy::ISSUER {
             Arc::new(Box::pin(legacy::validate(cluster, claims, token)).await?.authenticated())
         } else {

@@ -2,8 +2,9 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, UNIX_EPOCH};
 
+use kelson_wire::clock;
 use kelson_wire::kube::{Client, Recorder};
 use kelson_wire::panics::{self, CaughtPanic};
 use parking_lot::Mutex;
@@ -40,7 +41,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub fn new() -> Clock {
-        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let wall = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Clock { wall: u64::try_from(wall.as_millis()).unwrap_or(0), start: Instant::now() }
     }
 

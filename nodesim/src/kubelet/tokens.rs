@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use kelson_wire::clock;
 use kelson_objects::authentication::TokenRequest;
 use kelson_wire::kube::Gvr;
 use parking_lot::Mutex;
@@ -59,7 +60,7 @@ impl Tokens {
             } else if let Ok(Some(content)) = tokio::time::timeout(TIMEOUT, request(shared, container, &key.1)).await {
                 self.0.lock().insert(
                     key.clone(),
-                    Issued { content: content.clone(), at: Instant::now(), wall: SystemTime::now() },
+                    Issued { content: content.clone(), at: Instant::now(), wall: clock::now() },
                 );
                 tokens.insert(wanted, content);
             }
@@ -101,11 +102,11 @@ mod tests {
             Issued { content: Vec::new(), at: Instant::now(), wall }
                 .is_fresh(&TokenWanted { audience: "".into(), expiration_seconds })
         };
-        let ago = |seconds| SystemTime::now() - Duration::from_secs(seconds);
+        let ago = |seconds| clock::now() - Duration::from_secs(seconds);
 
         assert!(is_fresh(ago(2_700), 3_600));
         assert!(!is_fresh(ago(2_881), 3_600));
         assert!(!is_fresh(ago(86_401), 1 << 32));
-        assert!(!is_fresh(SystemTime::now() + MAX_AGE, 3_600));
+        assert!(!is_fresh(clock::now() + MAX_AGE, 3_600));
     }
 }

@@ -4,8 +4,9 @@
 //! The format is described on the page "Authenticating with Bootstrap Tokens" of the Kubernetes documentation.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_common::tls::jws;
@@ -144,7 +145,7 @@ impl BootstrapTokens {
         let map: ConfigMap = client.get(&Gvr::CONFIG_MAPS, namespace, name).await?;
         let mut tokens = self.tokens.all();
         tokens.retain(|token| &*token.metadata.namespace == NAMESPACE);
-        if let Some(data) = plan(map.data().json(), &tokens, since_epoch(SystemTime::now())) {
+        if let Some(data) = plan(map.data().json(), &tokens, since_epoch(clock::now())) {
             let meta: ObjectMeta = serde_json::from_value(map.metadata().json().clone())?;
             let patch = json!({"metadata": {"resourceVersion": meta.resource_version}, "data": data});
             control::patch(client, &Gvr::CONFIG_MAPS, &meta, &patch).await?;
@@ -170,7 +171,7 @@ impl Controller for BootstrapTokens {
         }
         let Some(token) = self.tokens.get(key) else { return Ok(None) };
         let Some(expiry) = token.expiry() else { return Ok(None) };
-        let left = expiry - since_epoch(SystemTime::now());
+        let left = expiry - since_epoch(clock::now());
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }

@@ -1,8 +1,8 @@
 //! Writes that several controllers use: creation of pods from a template, deletion, adoption and release.
 
 use std::sync::Arc;
-use std::time::SystemTime;
 
+use kelson_wire::clock;
 use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
@@ -151,7 +151,7 @@ async fn set_finalizers(client: &Client, gvr: &Gvr, object: &ObjectMeta, finaliz
 pub(crate) fn disruption_target(pod: &ObjectMeta, reason: &str, message: &str) -> Value {
     json!({
         "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message,
-        "observedGeneration": pod.generation, "lastTransitionTime": rfc3339(since_epoch(SystemTime::now())),
+        "observedGeneration": pod.generation, "lastTransitionTime": rfc3339(since_epoch(clock::now())),
     })
 }
 

@@ -72,6 +72,7 @@ pub(crate) fn start(
     shutdown: &CancellationToken,
 ) {
     queue_metrics::register(&controller);
+    controller.work_queue().set_name(controller.name());
     for _ in 0..workers {
         // At a shutdown the current run is dropped at its next await. Each write is atomic, and the next process
         // continues from there.

@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::Key;
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
-use tokio::time::Instant;
 
 /// Time after which unmet expectations expire.
 const EXPIRY: Duration = Duration::from_secs(300);

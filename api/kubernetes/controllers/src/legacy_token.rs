@@ -4,8 +4,9 @@
 //! another period. Nothing happens until the API server has recorded uses for one period.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta, timestamp};
@@ -138,7 +139,7 @@ impl Controller for LegacyTokenCleaner {
         else {
             return Ok(None);
         };
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let cutoff = now.saturating_sub(i64::try_from(self.period.as_secs()).unwrap_or(i64::MAX));
         let next = Some(Duration::from_secs(DAY.unsigned_abs()));
         if tracking.data().get("since").and_then(end_of_day).is_none_or(|since| since > cutoff) {

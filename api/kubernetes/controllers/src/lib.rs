@@ -36,6 +36,7 @@ mod namespace;
 mod namespace_objects;
 mod node_ipam;
 mod ownership;
+mod periodic;
 mod pod_group;
 mod pod_labels;
 mod queue_metrics;

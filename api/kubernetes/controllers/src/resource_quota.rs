@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock;
 use kelson_objects::{Map, Object, core};
 use kelson_wire::kube::amount::Amount;
 use kelson_wire::kube::informer::Informer;
@@ -22,6 +23,7 @@ use crate::control;
 use crate::controller::{self, Controller, spawn_supervised};
 use crate::discovery::ApiResources;
 use crate::error::Error;
+use crate::periodic;
 use crate::kinds::{RESOURCE_QUOTAS, VOLUME_CLAIMS};
 use crate::view::{Pod, keyed};
 
@@ -212,7 +214,7 @@ impl Controller for ResourceQuotas {
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
         let quota = control::get_live::<core::ResourceQuota>(client, &RESOURCE_QUOTAS, namespace, name).await?;
         let Some(quota) = quota else { return Ok(None) };
-        tokio::time::sleep(SETTLE).await;
+        clock::sleep_until(Self::NAME, clock::Instant::now() + SETTLE).await;
         let listable = served.iter().filter(|resource| resource.gvr.namespaced && resource.can(&["list"]));
         let hard = amounts(quota.spec().hard());
         let is_limited = |gvr: &&Gvr| hard.keys().any(|name| limits(name, gvr));
@@ -236,7 +238,7 @@ impl Controller for ResourceQuotas {
             });
             control::patch_status(client, &RESOURCE_QUOTAS, &known.metadata, &patch).await?;
         }
-        failure.map_or(Ok(Some(self.resync).filter(|period| !period.is_zero())), |error| Err(error.into()))
+        failure.map_or(Ok(Some(self.resync).filter(|period| !period.is_zero()).map(periodic::delay)), |error| Err(error.into()))
     }
 }
 

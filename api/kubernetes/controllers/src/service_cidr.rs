@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_common::cidr::{IpNet, parse_sloppy};
 use kelson_objects::networking::{ServiceCIDRSpec, ServiceCIDRStatus};
 use kelson_wire::kube::informer::Informer;
@@ -126,7 +127,7 @@ impl Controller for ServiceCidrs {
             self.set_ready(&cidr, "False", "Terminating", message).await?;
             return Ok(Some(RECHECK));
         }
-        let left = seconds(meta.deletion_timestamp.as_deref()) + GRACE - since_epoch(SystemTime::now());
+        let left = seconds(meta.deletion_timestamp.as_deref()) + GRACE - since_epoch(clock::now());
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }

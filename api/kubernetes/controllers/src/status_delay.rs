@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::Key;
 use kelson_wire::pacer::Pacer;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use tokio::time::Instant;
 
 /// Longest delay of an intermediate status.
 const MAX_DELAY: Duration = Duration::from_millis(250);
@@ -25,13 +25,21 @@ pub(crate) struct StatusDelay {
     /// Times at which delayed statuses are due.
     delayed: Mutex<FxHashMap<Key, Instant>>,
     /// Counts the delays. `None` if load does not extend them.
-    load: Option<Mutex<Pacer>>,
+    load: Option<Mutex<Load>>,
+}
+
+struct Load {
+    pacer: Pacer,
+    /// The same moment in the cluster's time and in the type of time that the pacer takes.
+    origin: (Instant, tokio::time::Instant),
 }
 
 impl StatusDelay {
     /// For statuses that no other controller needs for its next step.
     pub(crate) fn longer_under_load() -> StatusDelay {
-        StatusDelay { load: Some(Mutex::new(Pacer::new(QUIET_RATE, Instant::now()))), ..StatusDelay::default() }
+        let origin = (Instant::now(), tokio::time::Instant::now());
+        let load = Load { pacer: Pacer::new(QUIET_RATE, origin.1), origin };
+        StatusDelay { load: Some(Mutex::new(load)), ..StatusDelay::default() }
     }
 
     /// Returns the time after which the key must run again, or `None` if a changed status is written now.
@@ -56,8 +64,9 @@ impl StatusDelay {
     fn new_delay(&self, now: Instant) -> Duration {
         let Some(load) = &self.load else { return MAX_DELAY };
         let mut load = load.lock();
-        load.count(1, now);
-        if load.is_busy(now) { BUSY_DELAY } else { MAX_DELAY }
+        let now = load.origin.1 + (now - load.origin.0);
+        load.pacer.count(1, now);
+        if load.pacer.is_busy(now) { BUSY_DELAY } else { MAX_DELAY }
     }
 
     /// Removes a deleted object.

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_objects::meta::Condition;
 use kelson_objects::{List, Object, json_object};
@@ -177,7 +178,7 @@ impl StorageMigrator {
         let found = discovered.iter().find(|one| name.split_once('.') == Some((one.gvr.resource, one.gvr.group)));
         let Some(resource) = found else {
             let created = migration.metadata.creation_timestamp.as_deref().and_then(timestamp::parse);
-            if created.is_some_and(|created| created.elapsed().unwrap_or_default() < DISCOVERY_PATIENCE) {
+            if created.is_some_and(|created| clock::since(created) < DISCOVERY_PATIENCE) {
                 return Err(Error::Pending(format!("{name} is not served")));
             }
             return self.finish(migration, Some("resource does not exist in discovery".into())).await;

@@ -1,6 +1,5 @@
 //! Requests to the API server: bindings, evictions and status reports.
 
-use std::time::SystemTime;
 
 use kelson_objects::core::{Pod, PodCondition};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
@@ -103,7 +102,7 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         "status": "True",
         "reason": PREEMPTED,
         "message": eviction.condition_message(),
-        "lastTransitionTime": timestamp::format(SystemTime::now()),
+        "lastTransitionTime": timestamp::now(),
     });
     let patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "conditions": [condition] } });
     match client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await {
@@ -132,7 +131,7 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
     }));
     // The transition time changes with the status of the condition, not with its message.
     if report.view.condition.as_ref().is_none_or(|condition| &*condition.status != "False") {
-        condition.set_last_transition_time(timestamp::format(SystemTime::now()));
+        condition.set_last_transition_time(timestamp::now());
     }
     let mut patch = Pod::from(json!({ "metadata": { "uid": &*meta.uid }, "status": {} }));
     if report.has_condition() {

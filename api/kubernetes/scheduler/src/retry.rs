@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::ApiError;
 
 /// Pause after the first attempt. It doubles with each further one, up to [`MAX_PAUSE`].
@@ -30,7 +31,7 @@ pub async fn retry<T, F: Future<Output = Result<T, ApiError>>>(
         if let Err(error) = answer {
             tracing::debug!(%error, attempts, "no definite answer, request is repeated");
         }
-        tokio::time::sleep(pause).await;
+        clock::sleep_until("scheduler", Instant::now() + pause).await;
         pause = (pause * 2).min(MAX_PAUSE);
         attempts = attempts.saturating_add(1);
     }

@@ -1,6 +1,8 @@
 //! Runs one command of a session, and has the built-in commands.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
+
+use kelson_wire::clock;
 
 use super::{Flow, Output, Session, Streams};
 use crate::Millis;
@@ -31,7 +33,7 @@ impl ProcessInfo for Session {
     }
 
     fn now(&self) -> Millis {
-        SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(0))
+        clock::now().duration_since(UNIX_EPOCH).map_or(0, |time| u64::try_from(time.as_millis()).unwrap_or(0))
     }
 
     fn directory(&self) -> String {

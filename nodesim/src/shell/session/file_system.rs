@@ -97,7 +97,7 @@ fn parent(path: &str) -> &str {
 }
 
 fn now() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
+    clock::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_secs())
 }
 
 impl FileSystem {

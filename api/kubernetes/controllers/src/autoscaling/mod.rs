@@ -6,8 +6,9 @@ mod replicas;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_objects::autoscaling2::MetricValueStatus;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::null_default;
@@ -24,6 +25,7 @@ use crate::context::ControllerContext;
 use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
+use crate::periodic;
 use crate::events::Events;
 use crate::kinds::AUTOSCALERS;
 use crate::selector_text;
@@ -100,7 +102,7 @@ pub(crate) struct Autoscalers {
 /// Returns a status with a condition. The transition time changes only with the status of the condition.
 fn set_condition(status: &mut AutoscalerStatus, kind: &str, value: bool, reason: &str, message: &str) {
     let value = if value { "True" } else { "False" };
-    let now = rfc3339(since_epoch(SystemTime::now()));
+    let now = rfc3339(since_epoch(clock::now()));
     let at = status.conditions.iter().position(|condition| condition.kind == kind);
     let since = at.and_then(|at| {
         let known = &status.conditions[at];
@@ -265,7 +267,7 @@ impl Autoscalers {
                 cpu_initialization: seconds(self.config.horizontal_pod_autoscaler_cpu_initialization_period),
                 initial_readiness: seconds(self.config.horizontal_pod_autoscaler_initial_readiness_delay),
             },
-            now: since_epoch(SystemTime::now()),
+            now: since_epoch(clock::now()),
         }
     }
 
@@ -486,7 +488,7 @@ impl Autoscalers {
             down_window: i64::try_from(self.config.horizontal_pod_autoscaler_downscale_stabilization.as_secs())
                 .unwrap_or(i64::MAX),
         };
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let normalized = self.histories.lock().entry(key.clone()).or_default().normalize(current, wanted, &limits, now);
         set_condition(status, "AbleToScale", true, normalized.able.0, normalized.able.1);
         let (is_limited, reason) = normalized.limited;
@@ -539,7 +541,7 @@ impl Autoscalers {
             }
         };
         let current = scale.spec.replicas;
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let message = "the HPA controller was able to get the target's current scale";
         set_condition(status, "AbleToScale", true, "SucceededGetScale", message);
         self.histories.lock().entry(key.clone()).or_default().begin(current, now);
@@ -607,7 +609,7 @@ impl Controller for Autoscalers {
             written => written?,
         }
         outcome?;
-        Ok(Some(self.config.horizontal_pod_autoscaler_sync_period))
+        Ok(Some(periodic::delay(self.config.horizontal_pod_autoscaler_sync_period)))
     }
 }
 

@@ -15,6 +15,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_wire::clock;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_objects::authorization::SubjectAccessReview;
@@ -174,6 +175,7 @@ impl Certificates {
         let spec = &object.spec;
         let meta = &object.metadata;
         let request = enrollment::with_enrollment(object, request);
+        // TLS checks certificates in real time.
         let certificate = issuer.issue(&request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
         let patch = json!({
             "metadata": control::guard(meta),
@@ -193,7 +195,7 @@ impl Controller for Certificates {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(object) = self.requests.get(key) else { return Ok(None) };
         let request = request::parse(&object.request_pem());
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let age = now.saturating_sub(seconds(object.metadata.creation_timestamp.as_deref()));
         let recheck = Duration::from_secs(u64::try_from(age).unwrap_or(0).clamp(1, MAX_RECHECK));
         let can_issue = self.issuer(&object).is_some();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ListParams, timestamp};
@@ -44,7 +45,7 @@ impl Controller for PodRequestCleaner {
             return Ok(None);
         };
         let created = request.metadata.creation_timestamp.as_deref().and_then(timestamp::parse);
-        let age = created.and_then(|created| created.elapsed().ok()).unwrap_or_default();
+        let age = created.map(clock::since).unwrap_or_default();
         if age < self.lifetime {
             return Ok(Some(self.lifetime - age));
         }

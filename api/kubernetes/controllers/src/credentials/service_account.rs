@@ -1,8 +1,9 @@
 //! Requests in the name of a service account, with tokens from the TokenRequest API.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock::{self, Instant};
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use kelson_objects::authentication::TokenRequest;
@@ -10,7 +11,6 @@ use kelson_wire::kube::{ApiError, Body, BoxError, Client, Gvr, Transport, timest
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 const NAMESPACE: &str = "kube-system";
 /// Requested life of a token.
@@ -48,7 +48,7 @@ impl AccountTransport {
         let mut authorization = HeaderValue::from_str(&format!("Bearer {}", response.status().token()))?;
         authorization.set_sensitive(true);
         let expires = response.status().expiration_timestamp().and_then(timestamp::parse);
-        let life = expires.and_then(|at| at.duration_since(SystemTime::now()).ok());
+        let life = expires.and_then(|at| at.duration_since(clock::now()).ok());
         let renew_at = Instant::now() + life.unwrap_or_default().clamp(MIN_LIFE, LIFE).mul_f64(0.8);
         *token = Some(Token { authorization: authorization.clone(), renew_at });
         Ok(authorization)

@@ -3,8 +3,9 @@
 mod plan;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, UNIX_EPOCH};
 
+use kelson_wire::clock;
 use chrono::TimeZone;
 use kelson_objects::batch::JobTemplateSpec;
 use kelson_wire::kube::Gvr;
@@ -144,7 +145,8 @@ impl Controller for CronJobs {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some((cron, jobs)) = self.observe(key).await? else { return Ok(None) };
-        let mut plan = plan::plan(&cron, &jobs, since_epoch(SystemTime::now()));
+        let now = since_epoch(clock::now());
+        let mut plan = plan::plan(&cron, &jobs, now);
         for (normal, reason, message) in &plan.events {
             if *normal {
                 self.events.normal(&CRON_JOBS, &cron.metadata, reason, message);
@@ -155,7 +157,11 @@ impl Controller for CronJobs {
         let carried = self.carry_out(&cron, &mut plan).await;
         match self.write_status(&cron, &plan.status).await {
             Err(error) if error.is_not_found() => Ok(None),
-            outcome => outcome.and(carried).map(|()| plan.recheck),
+            outcome => {
+                // The plan counts from the start of its second.
+                let passed = clock::since(UNIX_EPOCH + Duration::from_secs(now.unsigned_abs()));
+                outcome.and(carried).map(|()| plan.recheck.map(|delay| delay.saturating_sub(passed)))
+            }
         }
     }
 }

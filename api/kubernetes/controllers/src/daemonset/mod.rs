@@ -5,15 +5,15 @@ mod node_requirements;
 mod plan;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock::{self, Instant};
 use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde_json::json;
-use tokio::time::Instant;
 
 use crate::context::{ControllerContext, controller_key, join};
 use crate::control::{self, REVISION_LABEL, or_null};
@@ -141,7 +141,7 @@ impl DaemonSets {
         let created = revisions.iter().map(|one| seconds(one.metadata.creation_timestamp.as_deref())).max();
         let History { mut hash, create, renumber, remove, duplicates } =
             history::plan(set, revisions, pods, self.context.features.minor);
-        let age = u64::try_from(since_epoch(SystemTime::now()) - created.unwrap_or(0)).unwrap_or(0);
+        let age = u64::try_from(since_epoch(clock::now()) - created.unwrap_or(0)).unwrap_or(0);
         if age > DUPLICATE_GRACE.as_secs() {
             self.merge_duplicates(&duplicates, pods, &hash).await?;
         } else if !duplicates.is_empty() {
@@ -315,7 +315,7 @@ impl Controller for DaemonSets {
         let pods = self.claimed(&set).await?;
         let Some(hash) = self.keep_history(&set, &pods).await? else { return Ok(None) };
         let requirements = NodeRequirements::of(&set.spec.template.value());
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let may_retry = |node: &str| self.may_retry(key, node);
         let nodes = self.context.nodes.all();
         let pause = INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));

@@ -11,8 +11,9 @@ mod status;
 mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_objects::{Object, apps};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
@@ -219,7 +220,7 @@ impl Deployments {
         let message = format!("Failed to create new replica set {:?}: {error}", new.name);
         self.events.warning(&Gvr::DEPLOYMENTS, meta, "ReplicaSetCreateError", &message);
         *status = deployment.status.clone();
-        status::note_failed(deployment, status, message, since_epoch(SystemTime::now()));
+        status::note_failed(deployment, status, message, since_epoch(clock::now()));
         Err(error.into())
     }
 
@@ -283,7 +284,7 @@ impl Controller for Deployments {
         }
         let has_live_pods =
             |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, self.context.features, now);
         if let Some(delay) = self.set_writes.until_observed(key, &plan.basis().unwrap_or_default()) {
             return Ok(Some(delay));

@@ -4,8 +4,9 @@
 pub(crate) mod rule;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -259,7 +260,7 @@ impl Controller for DeviceTaintEviction {
             eviction_time(device, &self.slices_by_pool.get(&join(&device.driver, &device.pool)))
         };
         let Some(at) = claim.devices().iter().filter_map(time).chain(of_rules).min() else { return Ok(None) };
-        let left = at - since_epoch(SystemTime::now());
+        let left = at - since_epoch(clock::now());
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }

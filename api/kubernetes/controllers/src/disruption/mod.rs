@@ -5,8 +5,9 @@ mod scale;
 mod stale;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};
@@ -98,7 +99,7 @@ impl Controller for Disruptions {
         }
         let scale = if plan::needs_scale(&budget) { scale::total(&self.context, &pods).await } else { Ok(0) };
         let scale = scale.map_err(|error| error.to_string());
-        let (status, recheck) = plan::plan(&budget, &pods, &scale, since_epoch(SystemTime::now()));
+        let (status, recheck) = plan::plan(&budget, &pods, &scale, since_epoch(clock::now()));
         let recheck = if scale.is_ok() { recheck } else { Some(SCALE_RETRY) };
         if status == budget.status {
             return Ok(recheck);

@@ -1,8 +1,9 @@
 //! Resets the condition `DisruptionTarget` of pods whose announced deletion did not take place.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
 use serde_json::json;
@@ -49,7 +50,7 @@ impl Controller for StaleDisruptions {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(pod) = self.context.pods.get(key).filter(|pod| is_marked(pod)) else { return Ok(None) };
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let age = Duration::from_secs(u64::try_from(now - pod.disrupted_since).unwrap_or(0));
         if age < self.timeout {
             return Ok(Some(self.timeout - age));

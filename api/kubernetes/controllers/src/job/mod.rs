@@ -11,8 +11,9 @@ mod ttl;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_objects::core;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
@@ -119,7 +120,7 @@ impl Jobs {
     fn plan(&self, job: &Job, pods: &[Arc<Pod>], may_write: bool) -> plan::Plan {
         let known = self.backoffs.lock().remove(&job.metadata.uid);
         let mut backoff = known.unwrap_or_else(|| self.no_backoff.clone());
-        let plan = plan::plan(job, pods, &mut backoff, may_write, since_epoch(SystemTime::now()));
+        let plan = plan::plan(job, pods, &mut backoff, may_write, since_epoch(clock::now()));
         // The handler of a deletion runs after the cache has changed, and waits for this lock.
         let mut backoffs = self.backoffs.lock();
         let cached = self.context.jobs.get(&job.metadata.key());

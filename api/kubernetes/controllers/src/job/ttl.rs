@@ -1,8 +1,9 @@
 //! Deletes finished Jobs after `ttlSecondsAfterFinished`.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::json;
@@ -49,7 +50,7 @@ impl Controller for FinishedJobs {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(job) = self.context.jobs.get(key) else { return Ok(None) };
         let Some(expiry) = expiry(&job) else { return Ok(None) };
-        let left = expiry.saturating_sub(since_epoch(SystemTime::now()));
+        let left = expiry.saturating_sub(since_epoch(clock::now()));
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }

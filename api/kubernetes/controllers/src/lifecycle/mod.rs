@@ -8,8 +8,9 @@ mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock::{self, Instant};
 use futures_util::{StreamExt, stream};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, PatchKind};
@@ -18,13 +19,13 @@ use rustc_hash::FxHashMap;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::config::Config;
 use crate::context::{ControllerContext, join};
 use crate::control;
 use crate::controller::{Controller, spawn_supervised, start};
 use crate::error::Error;
+use crate::periodic::Ticker;
 use crate::events::Events;
 use crate::startup::{Startup, reads};
 use crate::view::{Lease, Node, Seconds, rfc3339, since_epoch};
@@ -80,10 +81,12 @@ struct Nodes {
     events: Events,
     known: Mutex<NodeStates>,
     started: Instant,
+    ticker: Ticker,
 }
 
 impl Nodes {
     fn new(context: &Arc<ControllerContext>, config: &Arc<Config>) -> Arc<Nodes> {
+        let grace = config.node_monitor_grace_period.max(config.node_startup_grace_period);
         let this = Arc::new(Nodes {
             context: context.clone(),
             config: config.clone(),
@@ -91,11 +94,13 @@ impl Nodes {
             events: Events::new(&context.client, "node-controller"),
             known: Mutex::default(),
             started: Instant::now(),
+            ticker: Ticker::new("node monitor", config.node_monitor_period, grace),
         });
         this.on_change(&context.nodes, |this, delta| {
             let node = delta.latest();
             let name = &node.metadata.name;
             if delta.new.is_none() {
+                this.ticker.expect_work();
                 let mut known = this.known.lock();
                 known.heartbeats.remove(name);
                 known.allowed.remove(name);
@@ -113,6 +118,7 @@ impl Nodes {
                     && health::outdated_labels(node).is_empty()
             });
             if !unchanged {
+                this.ticker.expect_work();
                 this.queue.add(name.clone());
             }
         });
@@ -121,11 +127,9 @@ impl Nodes {
 
     /// Checks all heartbeats periodically.
     async fn monitor(self: Arc<Self>) {
-        let mut ticks = interval(self.config.node_monitor_period.max(Duration::from_millis(10)));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            ticks.tick().await;
-            for name in self.assess(since_epoch(SystemTime::now())) {
+            self.ticker.tick().await;
+            for name in self.assess(since_epoch(clock::now())) {
                 self.queue.add(name);
             }
         }
@@ -178,6 +182,9 @@ impl Nodes {
             // The taints of a node that has recovered in the meantime follow its condition.
             known.allowed.insert(name.clone(), ());
             work.push(name);
+        }
+        if known.eviction_queue.is_moving() {
+            self.ticker.expect_work();
         }
         work
     }
@@ -253,7 +260,7 @@ impl Controller for Nodes {
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(node) = self.context.nodes.get(key) else { return Ok(None) };
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         if self.is_lost(&node, now) {
             let conditions = health::unknown_conditions(&node, now);
             if !conditions.is_empty() && !self.is_cache_late(&node, now).await? {

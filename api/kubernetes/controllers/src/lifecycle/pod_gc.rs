@@ -4,18 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::Instant;
 use kelson_common::sort;
 use kelson_objects::core::PodStatus;
 use kelson_wire::kube::{Gvr, PatchKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use serde_json::json;
-use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control;
 use crate::error::Error;
+use crate::periodic::Ticker;
 use crate::slow_start::slow_start;
 use crate::view::{Node, PartialObject, Pod};
 
@@ -32,20 +33,29 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 pub(super) struct PodGarbageCollector {
     context: Arc<ControllerContext>,
     config: Arc<Config>,
+    ticker: Arc<Ticker>,
 }
 
 impl PodGarbageCollector {
     pub(super) fn new(context: &Arc<ControllerContext>, config: &Arc<Config>) -> PodGarbageCollector {
-        PodGarbageCollector { context: context.clone(), config: config.clone() }
+        let ticker = Arc::new(Ticker::new("pod garbage collector", config.pod_gc_period, Duration::ZERO));
+        let notified = ticker.clone();
+        context.nodes.on_change(move |delta| {
+            if delta.new.as_ref().is_none_or(|node| health::readiness(node) != "True") {
+                notified.expect_work();
+            }
+        });
+        PodGarbageCollector { context: context.clone(), config: config.clone(), ticker }
     }
 
     pub(super) async fn run(self) {
-        let mut ticks = interval(self.config.pod_gc_period.max(Duration::from_millis(10)));
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let quarantine = self.config.pod_gc_quarantine.unwrap_or(QUARANTINE.min(2 * self.config.pod_gc_period));
         let mut missing: FxHashMap<Arc<String>, Instant> = FxHashMap::default();
         loop {
-            ticks.tick().await;
+            if !missing.is_empty() {
+self.ticker.expect_work();
+}
+self.ticker.tick().await;
             for outcome in [
                 self.reap(&surplus(self.context.finished_pods.get(&()), self.config.terminated_pod_gc_threshold)).await,
                 self.reap(&self.unscheduled()).await,

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, Toleration};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use tokio::time::Instant;
 
 use crate::context::ControllerContext;
 use crate::control;

@@ -90,6 +90,11 @@ impl EvictionQueue {
         }
     }
 
+    /// Whether a node waits for nothing but its turn.
+    pub(super) fn is_moving(&self) -> bool {
+        self.zones.values().any(|turn| turn.rate > 0.0 && !turn.line.is_empty())
+    }
+
     /// Returns the nodes whose pods can be evicted now.
     pub(super) fn take(&mut self, now: f64) -> Vec<Arc<str>> {
         let mut taken = Vec::new();

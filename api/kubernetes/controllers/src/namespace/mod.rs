@@ -3,8 +3,9 @@
 mod conditions;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_common::sort;
 use kelson_objects::meta::DeleteOptions;
 use kelson_objects::{Object, core};
@@ -132,7 +133,7 @@ impl Namespaces {
     }
 
     async fn note(&self, namespace: &Namespace, remains: &Remains, discovery: Option<String>) -> Result<(), Error> {
-        let now = since_epoch(SystemTime::now());
+        let now = since_epoch(clock::now());
         let conditions = update(&namespace.status.conditions, remains, discovery, now);
         if conditions == namespace.status.conditions {
             return Ok(());
@@ -185,7 +186,7 @@ impl Controller for Namespaces {
             return control::or_absent(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
         }
         // The interval grows with the time since the deletion.
-        let age = since_epoch(SystemTime::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
+        let age = since_epoch(clock::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
         Ok(Some(Duration::from_secs(u64::try_from(age / 2).unwrap_or(1).clamp(1, 15))))
     }
 }

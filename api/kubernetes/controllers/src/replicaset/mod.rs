@@ -5,8 +5,9 @@ mod ranking;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
@@ -195,7 +196,7 @@ impl ReplicaSets {
                 let without_cost = |pod: &Arc<Pod>| Arc::new(Pod { deletion_cost: 0, ..Pod::clone(pod) });
                 let ranked: Vec<_> =
                     if self.weighs_cost { pods.to_vec() } else { pods.iter().map(without_cost).collect() };
-                let doomed = ranking::choose(&ranked, count, &self.related(set), since_epoch(SystemTime::now()));
+                let doomed = ranking::choose(&ranked, count, &self.related(set), since_epoch(clock::now()));
                 self.delete(key, set, &doomed).await
             }
         }
@@ -226,7 +227,7 @@ impl Controller for ReplicaSets {
         if may_write && !set.metadata.is_terminating() {
             scaled = self.scale(key, &set, &pods).await;
         }
-        let now = SystemTime::now();
+        let now = clock::now();
         let mut status = core::status(&set, &pods, scaled.as_ref().err(), now);
         let counts_terminating = self.gvr == Gvr::REPLICA_SETS && self.context.features.terminating_replicas;
         status.terminating_replicas = counts_terminating.then_some(terminating as i64);

@@ -7,8 +7,9 @@ mod plan;
 mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration};
 
+use kelson_wire::clock;
 use kelson_objects::{List, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
@@ -381,7 +382,7 @@ impl Controller for StatefulSets {
         let may_write = self.expectations.satisfied(key) && !set.metadata.is_terminating();
         let pods = self.claimed(&set).await?;
         let Some(revisions) = self.revisions(&set, &pods).await? else { return Ok(None) };
-        let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, since_epoch(SystemTime::now()));
+        let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, since_epoch(clock::now()));
         let mut carried = Ok(());
         if may_write {
             self.restore_identities(&set, &pods).await?;

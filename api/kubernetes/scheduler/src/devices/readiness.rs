@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use kelson_wire::clock;
 use kelson_objects::resource;
 use kelson_wire::kube::timestamp;
 
@@ -49,7 +50,7 @@ impl Readiness {
             Readiness::Ready => Ok(None),
             Readiness::Failed(why) => Err(format!("device binding failed: claim={name}, {why}")),
             Readiness::Pending(since) => {
-                let age = since.and_then(|since| since.elapsed().ok()).unwrap_or_default();
+                let age = since.map(clock::since).unwrap_or_default();
                 timeout.checked_sub(age).map(Some).ok_or_else(|| format!("device binding timeout: claim={name}"))
             }
         }

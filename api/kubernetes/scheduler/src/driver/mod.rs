@@ -9,6 +9,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock;
+use kelson_wire::clock::activity::Busy;
 use futures_util::FutureExt;
 use kelson_sched::{DeviceReservation, PodId};
 use kelson_wire::kube::{ApiError, Client, Keyed};
@@ -81,7 +83,7 @@ pub struct Driver {
     metrics: Arc<Metrics>,
     inbox: Arc<Updates>,
     model: Model,
-    started: Instant,
+    started: clock::Instant,
     /// Placed pods that wait for a free request slot. No batch is scheduled while more than half a batch waits here.
     binding_queue: VecDeque<BindingCycle>,
     /// Bindings without a definite answer, by the time of the next attempt and a sequence number.
@@ -103,7 +105,7 @@ pub struct Driver {
     scheduled_events: ProfileRecorders,
     failed_events: ProfileRecorders,
     /// Earliest time of the next pass over the pods in backoff.
-    next_backoff_pass: Instant,
+    next_backoff_pass: clock::Instant,
     sequence: u64,
 }
 
@@ -119,7 +121,7 @@ impl Driver {
         Driver {
             recovery,
             model,
-            started: Instant::now(),
+            started: clock::Instant::now(),
             binding_queue: VecDeque::new(),
             retries: BTreeMap::new(),
             bindings: JoinSet::new(),
@@ -133,7 +135,7 @@ impl Driver {
             queue_statuses: JoinSet::new(),
             scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
             failed_events: ProfileRecorders::new(&client, &settings.config.profiles, FAILED_EVENTS),
-            next_backoff_pass: Instant::now(),
+            next_backoff_pass: clock::Instant::now(),
             reporting: FxHashMap::default(),
             sequence: 0,
             client,
@@ -150,7 +152,7 @@ impl Driver {
 
     /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        self.model.queues.epoch = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
+        self.model.queues.epoch = clock::since(std::time::UNIX_EPOCH).as_millis() as u64;
         loop {
             self.apply_updates();
             if !self.schedule_batch().await {
@@ -241,10 +243,10 @@ impl Driver {
     async fn schedule_batch(&mut self) -> bool {
         let now = self.now();
         self.model.wake(now);
-        if self.model.ready() == 0 && self.model.may_shorten_backoffs() && self.next_backoff_pass <= Instant::now() {
+        if self.model.ready() == 0 && self.model.may_shorten_backoffs() && self.next_backoff_pass <= clock::Instant::now() {
             let began = Instant::now();
             self.model.shorten_backoffs();
-            self.next_backoff_pass = Instant::now() + began.elapsed() * BACKOFF_PASS_PAUSE + Duration::from_millis(1);
+            self.next_backoff_pass = clock::Instant::now() + began.elapsed() * BACKOFF_PASS_PAUSE + Duration::from_millis(1);
         }
         self.recovery.is_searching &= self.model.ready() > 0;
         if self.model.ready() == 0 || self.binding_queue.len() > self.config.batch / 2 {
@@ -259,6 +261,7 @@ impl Driver {
         } else {
             let empty = Model::new(Vec::new(), 1, 0, self.config.waits, self.metrics.clone());
             let mut model = std::mem::replace(&mut self.model, empty);
+            let _busy = Busy::new(|| "scheduler: a batch of pods".into());
             let placed = tokio::task::spawn_blocking(move || {
                 let batch = model.schedule(limit, now);
                 (model, batch)
@@ -372,10 +375,10 @@ impl Driver {
         }
     }
 
-    fn next_wake(&self) -> Option<Instant> {
+    fn next_wake(&self) -> Option<clock::Instant> {
         let has_batch = self.model.ready() > 0 && self.binding_queue.len() <= self.config.batch / 2;
         if has_batch || self.model.lanes.next_lane().is_some() {
-            return Some(Instant::now());
+            return Some(clock::Instant::now());
         }
         let resend = self.retries.first_key_value().map(|((at, _), _)| *at);
         let statuses = self.model.queues.status_due().filter(|_| self.queue_statuses.is_empty());
@@ -391,9 +394,9 @@ fn spawn(tasks: &mut JoinSet<TaskResult>, request: impl Future<Output = TaskResu
     tasks.spawn(request.boxed());
 }
 
-async fn sleep_until(wake: Option<Instant>) {
+async fn sleep_until(wake: Option<clock::Instant>) {
     match wake {
-        Some(at) => tokio::time::sleep_until(at).await,
+        Some(at) => clock::sleep_until("scheduler", at).await,
         None => std::future::pending().await,
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::activity::Busy;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full};
@@ -86,6 +87,7 @@ impl Endpoint {
             message: format!("invalid JSON for {verb} with extender at URL {}: {error}", self.url),
             may_be_running: false,
         };
+        let _busy = Busy::new(|| format!("scheduler: {verb} with an extender"));
         let exchange = self.exchange(verb, serde_json::to_vec(arguments).map_err(invalid)?.into());
         let response = tokio::time::timeout(timeout, Box::pin(exchange)).await;
         let response = response.map_err(|_| self.failure(verb, &"context deadline exceeded".into()))??;

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use kelson_wire::kube::{Client, Keyed, PatchKind, timestamp};
 use rustc_hash::FxHashMap;
@@ -34,7 +33,7 @@ impl ConditionWrite {
             "observedGeneration": observed_generation,
         }));
         if self.group.condition.as_ref().is_none_or(|shown| shown.status != *status) {
-            condition.set_last_transition_time(timestamp::format(SystemTime::now()));
+            condition.set_last_transition_time(timestamp::now());
         }
         let patch = json!({"metadata": {"uid": &*meta.uid}, "status": {"conditions": [condition]}});
         let (gvr, kind) = match self.group.key.api {

@@ -52,18 +52,18 @@ pub(crate) fn note_input() {
     }
 }
 
-/// The number of guards and inputs so far. It is also the serial number of the latest one.
+/// The number of guards and inputs so far.
 pub fn count() -> u64 {
     ACTIVITY.lock().count
 }
 
-/// Whether a guard lives that was made after [`count`] returned `count`.
-pub fn is_busy_since(count: u64) -> bool {
-    ACTIVITY.lock().pending.last_key_value().is_some_and(|(serial, _)| *serial > count)
+/// Whether a guard lives.
+pub fn is_busy() -> bool {
+    !ACTIVITY.lock().pending.is_empty()
 }
 
-/// Describes the oldest of those guards, or else the one that was dropped last. Empty if it precedes the advance.
-pub fn describe_since(count: u64) -> String {
+/// Describes the oldest guard, or else the one that was dropped last. Empty if it precedes the advance.
+pub fn describe() -> String {
     let activity = ACTIVITY.lock();
-    activity.pending.range(count.saturating_add(1)..).next().map_or(&activity.last, |(_, text)| text).clone()
+    activity.pending.values().next().unwrap_or(&activity.last).clone()
 }

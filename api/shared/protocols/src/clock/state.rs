@@ -182,5 +182,7 @@ impl Clock {
             }
         })
         .await;
+        // A loop over timers that are due must let other tasks run, as with tokio's timers.
+        tokio::task::coop::consume_budget().await;
     }
 }

@@ -79,6 +79,11 @@ impl InlineVolumes {
         due.into_iter().take(limit).map(|one| one.volume.clone()).collect()
     }
 
+    /// The time of the next call for a volume that is new or has failed.
+    pub fn next_attempt(&self) -> Option<Millis> {
+        self.all.values().filter(|one| one.due == 0 || one.backoff > BACKOFF.0).map(|one| one.due).min()
+    }
+
     /// Plans the next call after this result.
     pub fn published(&mut self, now: Millis, key: &str, result: &Result<VolumeFiles, String>) {
         let Some(one) = self.all.get_mut(key) else { return };

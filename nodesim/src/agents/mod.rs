@@ -150,6 +150,8 @@ pub(crate) struct Agents {
     pod_networks: network::PodNetworks,
     queue: Queue,
     timers: BinaryHeap<Reverse<(Millis, Timer)>>,
+    /// The timers that repeat while a node exists: [`Timer::Lease`] and [`Timer::Heartbeat`].
+    heartbeats: BinaryHeap<Reverse<(Millis, Timer)>>,
     pub(crate) started: bool,
     pub counts: Counts,
 }
@@ -187,6 +189,7 @@ impl Agents {
             pod_networks: network::PodNetworks::default(),
             queue: Queue::default(),
             timers: BinaryHeap::new(),
+            heartbeats: BinaryHeap::new(),
             started: false,
             counts: Counts::default(),
         };
@@ -233,8 +236,8 @@ impl Agents {
         let renewal = next_renewal(slot.index, now, &self.runtime.timings);
         let heartbeat = self.runtime.timings.heartbeat;
         let first = between(mix(self.runtime.seed, &node.name), heartbeat / 4, heartbeat);
-        self.timers.push(Reverse((renewal, Timer::Lease(slot))));
-        self.timers.push(Reverse((now + first, Timer::Heartbeat(slot))));
+        self.heartbeats.push(Reverse((renewal, Timer::Lease(slot))));
+        self.heartbeats.push(Reverse((now + first, Timer::Heartbeat(slot))));
         self.queue_node_update(slot);
         self.queue_lease_renewal(slot);
     }
@@ -257,7 +260,25 @@ impl Agents {
 
     /// Returns the time at which [`Agents::advance`] is due.
     pub fn next_deadline(&self) -> Option<Millis> {
-        self.timers.peek().map(|Reverse((at, _))| *at)
+        self.timers.peek().max(self.heartbeats.peek()).map(|Reverse((at, _))| *at)
+    }
+
+    /// Like [`Agents::next_deadline`], without heartbeats. Drops the timers before it that pods no longer need.
+    pub fn next_change(&mut self) -> Option<Millis> {
+        loop {
+            let Reverse((at, timer)) = *self.timers.peek()?;
+            match timer {
+                Timer::Pod(slot) if self.pods.get(slot).is_none_or(|pod| pod.armed != at) => self.timers.pop(),
+                _ => return Some(at),
+            };
+        }
+    }
+
+    /// Takes the earliest timer if it is due.
+    fn pop_timer(&mut self, now: Millis) -> Option<(Millis, Timer)> {
+        let heap = if self.timers.peek() > self.heartbeats.peek() { &mut self.timers } else { &mut self.heartbeats };
+        heap.peek().filter(|Reverse((at, _))| *at <= now)?;
+        heap.pop().map(|Reverse(timer)| timer)
     }
 
     /// Number of queued calls.
@@ -267,18 +288,17 @@ impl Agents {
 
     /// Executes everything that is due.
     pub fn advance(&mut self, now: Millis) {
-        while let Some(Reverse((at, timer))) = self.timers.peek().copied().filter(|Reverse((at, _))| *at <= now) {
-            self.timers.pop();
+        while let Some((at, timer)) = self.pop_timer(now) {
             match timer {
                 Timer::Lease(slot) if self.nodes.get(slot).is_none() => {}
                 Timer::Lease(slot) => {
                     self.queue_lease_renewal(slot);
-                    self.timers.push(Reverse((next_renewal(slot.index, now, &self.runtime.timings), timer)));
+                    self.heartbeats.push(Reverse((next_renewal(slot.index, now, &self.runtime.timings), timer)));
                 }
                 Timer::Heartbeat(slot) => {
                     let Some(node) = self.nodes.get_mut(slot) else { continue };
                     node.stale = true;
-                    self.timers.push(Reverse((now + self.runtime.timings.heartbeat, timer)));
+                    self.heartbeats.push(Reverse((now + self.runtime.timings.heartbeat, timer)));
                     self.queue_node_update(slot);
                 }
                 Timer::LeaseRetry(slot) => self.queue_lease_renewal(slot),

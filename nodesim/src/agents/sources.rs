@@ -69,6 +69,11 @@ impl Agents {
         self.runtime.sources.inline.due(now, limit)
     }
 
+    /// The time of the driver's next call that a pod may wait for.
+    pub fn next_inline_attempt(&self) -> Option<Millis> {
+        self.runtime.sources.inline.next_attempt()
+    }
+
     /// Applies a result of the driver. A mounted volume keeps its files after a failure.
     pub fn inline_volume_published(&mut self, now: Millis, volume: &InlineVolume, result: Result<VolumeFiles, String>) {
         let key = source_key(&volume.pod_uid, &volume.name);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kelson_wire::clock;
 use kelson_wire::kube::{ApiError, Client, Gvr, ObjectKey, ObjectReference, PatchKind};
 use kelson_wire::panics;
 use serde_json::json;
@@ -11,27 +12,33 @@ use serde_json::json;
 use super::shared::{COMPONENT, SimulatorState, TIMER_RESOLUTION, contain, log_panic};
 use super::source_watch;
 use crate::Millis;
-use crate::agents::{Call, CallError, Request};
+use crate::agents::{Agents, Call, CallError, Request};
 use crate::node::lease;
 use crate::pod::events::PodEvent;
 use crate::view::Written;
 
 /// Timeout of an API call. Its result is unknown afterwards.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest time between two rounds of the loop.
+const MAX_PAUSE: Millis = 60_000;
 
 impl SimulatorState {
     /// Event loop.
     pub(super) async fn run_loop(self: &Arc<SimulatorState>) {
         loop {
-            let (wake_at, begin, events, sources) = {
+            let (wake_at, stop_at, begin, events, sources) = {
                 let mut core = self.core.lock();
-                contain(|| core.agents.advance(self.clock.now()));
+                let now = core.catch_up(&self.clock);
+                contain(|| core.agents.advance(now));
                 let begin = core.agents.backlog().min(self.concurrency - core.callers.min(self.concurrency));
                 core.callers += begin;
                 let due = core.agents.next_deadline().unwrap_or(Millis::MAX);
                 let wake_at = due.checked_next_multiple_of(TIMER_RESOLUTION).unwrap_or(Millis::MAX);
+                let stop_at = if clock::is_held() { next_stop(&mut core.agents, now) } else { wake_at };
+                core.skips_heartbeats = stop_at > wake_at;
+                let wake_at = wake_at.min(stop_at);
                 self.sleeps_until.store(wake_at, Ordering::Relaxed);
-                (wake_at, begin, core.agents.take_events(), core.agents.take_requested_sources())
+                (wake_at, stop_at, begin, core.agents.take_events(), core.agents.take_requested_sources())
             };
             for kind in sources {
                 self.source_watches.lock().spawn(source_watch::run(self.clone(), kind));
@@ -42,8 +49,13 @@ impl SimulatorState {
             for event in events {
                 self.record(event);
             }
-            let pause = Duration::from_millis(wake_at.saturating_sub(self.clock.now()).min(60_000));
-            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
+            let due = self.clock.instant(wake_at.min(self.clock.now() + MAX_PAUSE));
+            let stop = self.clock.instant(stop_at);
+            tokio::select! {
+                biased;
+                () = self.wake.notified() => {}
+                () = clock::sleep_at_least("simulated nodes", due, Some(stop)) => {}
+            }
         }
     }
 
@@ -52,7 +64,8 @@ impl SimulatorState {
         loop {
             let call = {
                 let mut core = self.core.lock();
-                let Some(call) = contain(|| core.agents.next_call(self.clock.now())) else { continue };
+                let now = core.catch_up(&self.clock);
+                let Some(call) = contain(|| core.agents.next_call(now)) else { continue };
                 if call.is_none() {
                     core.callers -= 1;
                 }
@@ -123,6 +136,12 @@ impl SimulatorState {
         let kind = if event.warning { "Warning" } else { "Normal" };
         self.recorder.event_from(&regarding, kind, event.reason, &event.message, &event.node);
     }
+}
+
+/// The time at which an advance of the clock has to stop for the agents. Heartbeats are sent at other stops.
+fn next_stop(agents: &mut Agents, now: Millis) -> Millis {
+    let mount = agents.next_inline_attempt().map(|at| at.max(now + TIMER_RESOLUTION));
+    agents.next_change().into_iter().chain(mount).min().unwrap_or(Millis::MAX)
 }
 
 fn classify(call: &Call, error: &ApiError) -> CallError {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kelson_wire::clock::activity::Busy;
+use kelson_wire::clock::{self, Instant};
 
 use crate::driver::shared::SimulatorState;
 use crate::sources::SourceKind;
@@ -21,12 +23,13 @@ pub(super) async fn run(shared: Arc<SimulatorState>) {
     loop {
         let due = shared.update_agents(|agents, now| agents.due_inline_volumes(now, CONCURRENCY)).unwrap_or_default();
         let calls = due.iter().map(|volume| async {
+            let _busy = Busy::new(|| format!("{}: a volume of the pod {}", driver.name(), volume.pod));
             let result = tokio::time::timeout(CALL_TIMEOUT, driver.publish(volume)).await;
             let result = result.unwrap_or_else(|_| Err("context deadline exceeded".into()));
             shared.update_agents(|agents, now| agents.inline_volume_published(now, volume, result));
         });
         if join_all(calls).await.len() < CONCURRENCY {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            clock::sleep_at_least("inline volumes", Instant::now() + POLL_INTERVAL, None).await;
         }
     }
 }

@@ -2,9 +2,9 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
-use kelson_wire::clock;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::{Client, Recorder};
 use kelson_wire::panics::{self, CaughtPanic};
 use parking_lot::Mutex;
@@ -19,6 +19,8 @@ use crate::inline_volume::InlineDriver;
 
 /// Wake-ups are rounded up to this interval, so that actions are combined.
 pub(super) const TIMER_RESOLUTION: Millis = 10;
+/// Longest timer of the event loop: a year. Clocks do not support arbitrary delays.
+const MAX_SLEEP: Millis = 365 * 24 * 3_600_000;
 /// Component of caught panics in the metrics.
 pub(super) const COMPONENT: &str = "nodesim";
 
@@ -32,21 +34,26 @@ pub(super) fn log_panic(error: &CaughtPanic) {
     tracing::error!(%error, "a step of a simulated node is skipped after a fault in Kelson; please report it");
 }
 
-/// Wall clock at the start, advanced by a monotonic clock.
+/// The cluster's wall time at the start, advanced by a monotonic clock.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock {
-    wall: Millis,
+    /// Since 1970.
+    wall: Duration,
     start: Instant,
 }
 
 impl Clock {
     pub fn new() -> Clock {
-        let wall = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Clock { wall: u64::try_from(wall.as_millis()).unwrap_or(0), start: Instant::now() }
+        Clock { wall: clock::since(UNIX_EPOCH), start: Instant::now() }
     }
 
     pub fn now(&self) -> Millis {
-        self.wall + u64::try_from(self.start.elapsed().as_millis()).unwrap_or(0)
+        u64::try_from((self.wall + self.start.elapsed()).as_millis()).unwrap_or(0)
+    }
+
+    /// The instant from which [`Clock::now`] returns `at`, but at most [`MAX_SLEEP`] from now.
+    pub fn instant(&self, at: Millis) -> Instant {
+        self.start + Duration::from_millis(at.min(self.now() + MAX_SLEEP)).saturating_sub(self.wall)
     }
 }
 
@@ -74,6 +81,26 @@ pub(crate) struct LockedState {
     pub agents: Agents,
     /// Number of running caller tasks.
     pub(super) callers: usize,
+    /// The latest time that the agents were given.
+    pub(super) reached: Millis,
+    /// Whether an advance may pass the loop's deadline. That timer can outlast the advance that set it.
+    pub(super) skips_heartbeats: bool,
+}
+
+impl LockedState {
+    /// Returns the time for the next call of the agents. After a jump of the clock their timers run first, each at its
+    /// own time, so that the delays of a pod's stages do not add up.
+    pub(super) fn catch_up(&mut self, time: &Clock) -> Millis {
+        let now = time.now();
+        if clock::is_held() {
+            while let Some(at) = self.agents.next_change().filter(|at| *at < now) {
+                self.reached = self.reached.max(at);
+                contain(|| self.agents.advance(self.reached));
+            }
+        }
+        self.reached = now;
+        now
+    }
 }
 
 impl SimulatorState {
@@ -81,7 +108,8 @@ impl SimulatorState {
     /// Returns `None` if the change panics.
     pub fn update_agents<T>(&self, change: impl FnOnce(&mut Agents, Millis) -> T) -> Option<T> {
         let mut core = self.core.lock();
-        let result = contain(|| change(&mut core.agents, self.clock.now()));
+        let now = core.catch_up(&self.clock);
+        let result = contain(|| change(&mut core.agents, now));
         let is_early = self.is_early(&core);
         drop(core);
         if is_early {
@@ -96,5 +124,8 @@ impl SimulatorState {
         due.saturating_add(TIMER_RESOLUTION) < self.sleeps_until.load(Ordering::Relaxed)
             || core.agents.requests_sources()
             || (core.agents.backlog() > 0 && core.callers < self.concurrency)
+            // The next stop of an advance may have changed.
+            || clock::is_held()
+            || core.skips_heartbeats
     }
 }

@@ -63,7 +63,7 @@ impl Simulator {
         let agents = Agents::new(&config, &sizes, port, clock.now());
         let recorder = Recorder::new(client.clone(), "kubelet", config.events_per_second);
         let shared = Arc::new(SimulatorState {
-            core: Mutex::new(LockedState { agents, callers: 0 }),
+            core: Mutex::new(LockedState { agents, callers: 0, reached: 0, skips_heartbeats: false }),
             clock,
             client,
             node_connections: OnceLock::new(),

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use kelson_wire::clock;
 use kelson_objects::authentication::TokenRequest;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::Gvr;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -32,7 +32,7 @@ impl Issued {
     /// Either clock ends a token: the monotonic one stops while a laptop sleeps, and the wall clock can be set back.
     fn is_fresh(&self, wanted: &TokenWanted) -> bool {
         let life = Duration::from_secs(u64::try_from(wanted.expiration_seconds).unwrap_or(0));
-        let age = self.at.elapsed().max(self.wall.elapsed().unwrap_or(Duration::MAX));
+        let age = self.at.elapsed().max(clock::now().duration_since(self.wall).unwrap_or(Duration::MAX));
         age < (life / 5 * 4).min(MAX_AGE)
     }
 }
@@ -58,10 +58,9 @@ impl Tokens {
             if let Some(content) = known {
                 tokens.insert(wanted, content);
             } else if let Ok(Some(content)) = tokio::time::timeout(TIMEOUT, request(shared, container, &key.1)).await {
-                self.0.lock().insert(
-                    key.clone(),
-                    Issued { content: content.clone(), at: Instant::now(), wall: clock::now() },
-                );
+                self.0
+                    .lock()
+                    .insert(key.clone(), Issued { content: content.clone(), at: Instant::now(), wall: clock::now() });
                 tokens.insert(wanted, content);
             }
         }

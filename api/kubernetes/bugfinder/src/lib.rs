@@ -1,1 +1,2 @@
 //! A bug finder for unmodified operators: seeded faults of the API server, crash points, and the comparison of runs.
+pub mod time;

@@ -4,14 +4,14 @@
 //! The format is described on the page "Authenticating with Bootstrap Tokens" of the Kubernetes documentation.
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_common::tls::jws;
 use kelson_objects::core::ConfigMap;
 use kelson_objects::{Map, Object};
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};

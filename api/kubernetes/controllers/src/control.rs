@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kelson_wire::clock;
 use kelson_objects::{Object, core, meta};
+use kelson_wire::clock;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::IgnoredAny;

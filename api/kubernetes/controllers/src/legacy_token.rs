@@ -4,10 +4,10 @@
 //! another period. Nothing happens until the API server has recorded uses for one period.
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::{Object, core};
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta, timestamp};
 use serde::Deserialize;

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::{Map, Object, core};
+use kelson_wire::clock;
 use kelson_wire::kube::amount::Amount;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::{StringMap, null_default};
@@ -23,8 +23,8 @@ use crate::control;
 use crate::controller::{self, Controller, spawn_supervised};
 use crate::discovery::ApiResources;
 use crate::error::Error;
-use crate::periodic;
 use crate::kinds::{RESOURCE_QUOTAS, VOLUME_CLAIMS};
+use crate::periodic;
 use crate::view::{Pod, keyed};
 
 /// Minimum time between two runs for one quota, so that many deletions cause few counts.
@@ -238,7 +238,9 @@ impl Controller for ResourceQuotas {
             });
             control::patch_status(client, &RESOURCE_QUOTAS, &known.metadata, &patch).await?;
         }
-        failure.map_or(Ok(Some(self.resync).filter(|period| !period.is_zero()).map(periodic::delay)), |error| Err(error.into()))
+        failure.map_or(Ok(Some(self.resync).filter(|period| !period.is_zero()).map(periodic::delay)), |error| {
+            Err(error.into())
+        })
     }
 }
 

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_common::cidr::{IpNet, parse_sloppy};
 use kelson_objects::networking::{ServiceCIDRSpec, ServiceCIDRStatus};
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ListParams, ObjectMeta, timestamp};

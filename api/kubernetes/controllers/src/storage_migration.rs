@@ -7,10 +7,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_objects::meta::Condition;
 use kelson_objects::{List, Object, json_object};
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, ApplyOptions, Gvr, ListParams, ObjectMeta, PatchKind, timestamp};

@@ -1,6 +1,5 @@
 //! Requests to the API server: bindings, evictions and status reports.
 
-
 use kelson_objects::core::{Pod, PodCondition};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
 use serde::Serialize;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
+
+use kelson_wire::clock;
 
 /// Maximum size of all files of a container in bytes.
 const MAX_SIZE: usize = 64 << 20;

@@ -6,10 +6,10 @@ mod replicas;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::autoscaling2::MetricValueStatus;
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -25,9 +25,9 @@ use crate::context::ControllerContext;
 use crate::control;
 use crate::controller::Controller;
 use crate::error::Error;
-use crate::periodic;
 use crate::events::Events;
 use crate::kinds::AUTOSCALERS;
+use crate::periodic;
 use crate::selector_text;
 use crate::view::{
     Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, condition, rfc3339,

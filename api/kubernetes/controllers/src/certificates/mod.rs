@@ -15,11 +15,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use kelson_wire::clock;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_objects::authorization::SubjectAccessReview;
 use kelson_objects::core;
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};

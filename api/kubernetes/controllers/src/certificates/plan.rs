@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kelson_wire::clock;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -61,7 +62,8 @@ fn expiry(object: &CertificateRequest) -> Option<Seconds> {
 fn end_of_certificate(object: &CertificateRequest) -> Option<Seconds> {
     let der = CertificateDer::from_pem_slice(&object.certificate_pem()).ok()?;
     let (_, certificate) = X509Certificate::from_der(&der).ok()?;
-    Some(certificate.validity().not_after.timestamp().saturating_add(1))
+    // Certificates are in real time.
+    Some(certificate.validity().not_after.timestamp().saturating_add_unsigned(clock::offset().as_secs() + 1))
 }
 
 /// Returns the next step. `can_issue`: whether this controller has an authority. `approves_serving`: whether it accepts

@@ -1,12 +1,12 @@
 //! Requests in the name of a service account, with tokens from the TokenRequest API.
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock::{self, Instant};
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use kelson_objects::authentication::TokenRequest;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::{ApiError, Body, BoxError, Client, Gvr, Transport, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::json;

@@ -5,9 +5,9 @@ mod plan;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use kelson_wire::clock;
 use chrono::TimeZone;
 use kelson_objects::batch::JobTemplateSpec;
+use kelson_wire::clock;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};

@@ -5,10 +5,10 @@ mod node_requirements;
 mod plan;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock::{self, Instant};
 use kelson_objects::{Object, core};
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
 use parking_lot::Mutex;

@@ -11,10 +11,10 @@ mod status;
 mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::{Object, apps};
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
 use serde::de::IgnoredAny;

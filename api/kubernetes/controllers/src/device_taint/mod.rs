@@ -4,7 +4,7 @@
 pub(crate) mod rule;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
 use kelson_wire::clock;
 use kelson_wire::kube::informer::{Index, Informer};

@@ -5,7 +5,7 @@ mod scale;
 mod stale;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
 use kelson_wire::clock;
 use kelson_wire::kube::Gvr;

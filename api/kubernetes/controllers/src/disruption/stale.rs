@@ -1,7 +1,7 @@
 //! Resets the condition `DisruptionTarget` of pods whose announced deletion did not take place.
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
 use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};

@@ -11,10 +11,10 @@ mod ttl;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::core;
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
 use parking_lot::Mutex;

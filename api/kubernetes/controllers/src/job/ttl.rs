@@ -1,7 +1,7 @@
 //! Deletes finished Jobs after `ttlSecondsAfterFinished`.
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
 use kelson_wire::clock;
 use kelson_wire::kube::Gvr;

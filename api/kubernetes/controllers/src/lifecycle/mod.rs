@@ -8,10 +8,10 @@ mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock::{self, Instant};
 use futures_util::{StreamExt, stream};
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, PatchKind};
 use parking_lot::Mutex;
@@ -19,14 +19,13 @@ use rustc_hash::FxHashMap;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-
 use crate::config::Config;
 use crate::context::{ControllerContext, join};
 use crate::control;
 use crate::controller::{Controller, spawn_supervised, start};
 use crate::error::Error;
-use crate::periodic::Ticker;
 use crate::events::Events;
+use crate::periodic::Ticker;
 use crate::startup::{Startup, reads};
 use crate::view::{Lease, Node, Seconds, rfc3339, since_epoch};
 use health::{Eviction, Heartbeat};

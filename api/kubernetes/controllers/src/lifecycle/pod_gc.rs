@@ -4,9 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock::Instant;
 use kelson_common::sort;
 use kelson_objects::core::PodStatus;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::{Gvr, PatchKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -53,9 +53,9 @@ impl PodGarbageCollector {
         let mut missing: FxHashMap<Arc<String>, Instant> = FxHashMap::default();
         loop {
             if !missing.is_empty() {
-self.ticker.expect_work();
-}
-self.ticker.tick().await;
+                self.ticker.expect_work();
+            }
+            self.ticker.tick().await;
             for outcome in [
                 self.reap(&surplus(self.context.finished_pods.get(&()), self.config.terminated_pod_gc_threshold)).await,
                 self.reap(&self.unscheduled()).await,

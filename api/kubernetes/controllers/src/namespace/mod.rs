@@ -3,12 +3,12 @@
 mod conditions;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_common::sort;
 use kelson_objects::meta::DeleteOptions;
 use kelson_objects::{Object, core};
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, ListParams, ObjectMeta};
 use serde::de::IgnoredAny;

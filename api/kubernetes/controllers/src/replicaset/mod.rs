@@ -5,7 +5,7 @@ mod ranking;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration};
+use std::time::Duration;
 
 use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;

@@ -7,10 +7,10 @@ mod plan;
 mod tests;
 
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_objects::{List, core};
+use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Delta, Gvr, PatchKind};
 use parking_lot::Mutex;

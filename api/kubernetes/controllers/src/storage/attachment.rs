@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration};
+use std::time::Duration;
 
-use kelson_wire::clock::Instant;
 use kelson_common::sort;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, PatchKind};
 use parking_lot::Mutex;
@@ -118,7 +118,7 @@ impl Progress {
     }
 
     fn is_overdue(&self, node: &str, now: Instant) -> bool {
-        self.unneeded_since.get(node).is_some_and(|since| now.duration_since(*since) >= MAX_WAIT_FOR_UNMOUNT)
+        self.unneeded_since.get(node).is_some_and(|since| now - *since >= MAX_WAIT_FOR_UNMOUNT)
     }
 }
 

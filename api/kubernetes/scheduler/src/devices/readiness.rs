@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use kelson_wire::clock;
 use kelson_objects::resource;
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 
 /// State of the binding conditions of a claim.

@@ -9,10 +9,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock;
-use kelson_wire::clock::activity::Busy;
 use futures_util::FutureExt;
 use kelson_sched::{DeviceReservation, PodId};
+use kelson_wire::clock;
+use kelson_wire::clock::activity::Busy;
 use kelson_wire::kube::{ApiError, Client, Keyed};
 use rustc_hash::FxHashMap;
 use tokio::task::JoinSet;
@@ -243,10 +243,14 @@ impl Driver {
     async fn schedule_batch(&mut self) -> bool {
         let now = self.now();
         self.model.wake(now);
-        if self.model.ready() == 0 && self.model.may_shorten_backoffs() && self.next_backoff_pass <= clock::Instant::now() {
+        if self.model.ready() == 0
+            && self.model.may_shorten_backoffs()
+            && self.next_backoff_pass <= clock::Instant::now()
+        {
             let began = Instant::now();
             self.model.shorten_backoffs();
-            self.next_backoff_pass = clock::Instant::now() + began.elapsed() * BACKOFF_PASS_PAUSE + Duration::from_millis(1);
+            self.next_backoff_pass =
+                clock::Instant::now() + began.elapsed() * BACKOFF_PASS_PAUSE + Duration::from_millis(1);
         }
         self.recovery.is_searching &= self.model.ready() > 0;
         if self.model.ready() == 0 || self.binding_queue.len() > self.config.batch / 2 {

@@ -5,13 +5,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock::activity::Busy;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kelson_wire::clock::activity::Busy;
 use kelson_wire::http2::connection::ConnectionError;
 use kelson_wire::kube::{Body, BoxError, Https, Kubeconfig, Transport};
 use serde::Serialize;

@@ -11,6 +11,7 @@ use http_body_util::{BodyExt, Full};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use kelson_wire::clock::activity::Busy;
 use kelson_wire::http2::connection::ConnectionError;
 use kelson_wire::kube::{Body, BoxError, Https, Kubeconfig, Transport};
 use serde::Serialize;
@@ -86,6 +87,7 @@ impl Endpoint {
             message: format!("invalid JSON for {verb} with extender at URL {}: {error}", self.url),
             may_be_running: false,
         };
+        let _busy = Busy::new(|| format!("scheduler: {verb} with an extender"));
         let exchange = self.exchange(verb, serde_json::to_vec(arguments).map_err(invalid)?.into());
         let response = tokio::time::timeout(timeout, Box::pin(exchange)).await;
         let response = response.map_err(|_| self.failure(verb, &"context deadline exceeded".into()))??;

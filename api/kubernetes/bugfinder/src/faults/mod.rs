@@ -14,7 +14,7 @@ pub mod chaos;
 mod exchange;
 mod injector;
 mod members;
-mod pattern;
+pub(crate) mod pattern;
 mod rule;
 mod state;
 mod store;

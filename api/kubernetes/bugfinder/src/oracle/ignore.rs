@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::finding::FindingKind;
 use super::names::ObjectName;
+use crate::faults::pattern::glob_matches;
 
 /// Objects, fields or findings that a check leaves out.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,9 +38,9 @@ impl TryFrom<Rule> for Ignore {
 impl Ignore {
     fn selects(&self, object: &ObjectName) -> bool {
         let Rule { kind, namespace, name, .. } = &self.0;
-        kind.as_ref().is_none_or(|kind| glob(&kind.to_lowercase(), &object.kind.to_lowercase()))
-            && namespace.as_ref().is_none_or(|namespace| glob(namespace, &object.namespace))
-            && name.as_ref().is_none_or(|name| glob(name, &object.name))
+        kind.as_ref().is_none_or(|kind| glob_matches(&kind.to_lowercase(), &object.kind.to_lowercase()))
+            && namespace.as_ref().is_none_or(|namespace| glob_matches(namespace, &object.namespace))
+            && name.as_ref().is_none_or(|name| glob_matches(name, &object.name))
     }
 
     pub(super) fn covers_object(&self, object: &ObjectName) -> bool {
@@ -54,17 +55,9 @@ impl Ignore {
     pub(super) fn covers_field(&self, object: &ObjectName, path: &str) -> bool {
         let covers = |path: &str| {
             let mut ends = path.match_indices(['.', '[']).map(|(at, _)| at).chain([path.len()]);
-            ends.any(|end| self.0.fields.iter().any(|field| glob(field, &path[..end])))
+            ends.any(|end| self.0.fields.iter().any(|field| glob_matches(field, &path[..end])))
         };
         let without_keys = || path.split(['[', ']']).step_by(2).collect::<String>();
         !self.0.fields.is_empty() && self.selects(object) && (covers(path) || covers(&without_keys()))
     }
-}
-
-/// `*` stands for any text.
-fn glob(pattern: &str, text: &str) -> bool {
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let Some(inner) = text.strip_prefix(prefix).and_then(|text| text.strip_suffix(suffix)) else { return false };
-    middle.split('*').try_fold(inner, |text, part| Some(text.split_once(part)?.1)).is_some()
 }

@@ -356,6 +356,7 @@ proptest! {
         for findings in [judge(0, &json!([]), NOTHING, &copy), judge(0, &json!([]), &copy, NOTHING)] {
             let text = serde_json::to_string(&findings).unwrap();
             prop_assert_eq!(findings.len(), 3);
+            prop_assert!(text.contains("data.user has another secret value"), "no digest is shown: {}", text);
             prop_assert!(!text.contains('Q') && !text.contains(&encoded) && !text.contains("manager"), "{}", text);
         }
     }

@@ -12,7 +12,7 @@ use crate::scheduler::world::client;
 const FREE_PORTS: &str = "--client-listen 127.0.0.1:0 --api-listen 127.0.0.1:0 --portal-listen 127.0.0.1:0";
 
 /// Starts it with SIGHUP handled as by default, also if the tests run under `nohup`.
-fn start(user: &User, flags: &str) -> Program {
+pub(super) fn start(user: &User, flags: &str) -> Program {
     let mut command = user.command("env");
     command.args(format!("--default-signal=HUP kelson dev {FREE_PORTS} {flags}").split(' '));
     let mut program = Program::start("kelson dev", &mut command);

@@ -20,6 +20,8 @@ mod state;
 mod store;
 mod subject;
 pub mod suite;
+#[cfg(test)]
+mod tests;
 mod text;
 mod trace;
 mod watch;

@@ -58,7 +58,7 @@ fn a_glob_matches_what_its_regular_expression_does() {
             String::from_iter((0..dice.random_range(0..6)).filter_map(|_| letters.chars().choose(&mut dice)))
         });
         let regexp = Regexp::new(&format!("^{}$", glob.replace('?', ".").replace('*', ".*"))).unwrap();
-        assert_eq!(glob_matches(&glob, &text), regexp.search(&text, 1 << 20).next().is_some(), "{glob} {text}");
+        assert_eq!(glob_matches(&glob, &text), regexp.is_match(&text), "{glob} {text}");
     }
 }
 

@@ -202,6 +202,10 @@ bench: compile peers ## measures what packages contain: make bench ARGS="store -
 etcd-tests: build peers ## etcd's own end-to-end tests, about 40 minutes: make etcd-tests ONLY=TestCtlV3Watch
 	@bash tests/suites/etcd-tests.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/etcd-tests" "$(ONLY)"
 
+.PHONY: bugfinder
+bugfinder: compile etcd-peers ## `kelson check`, `kelson chaos` and KELSON_FAULTS on an operator with six bugs: make bugfinder ARGS="--only chaos"
+	@tests/suites/bugfinder.py "$(PROGRAM)" "$(KUBECTL)" "$(CACHE)/bugfinder" $(ARGS)
+
 .PHONY: h2spec
 h2spec: build ## HTTP/2 conformance of the store and the API server, about a minute; needs Go
 	@python3 -B tests/suites/h2spec.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/h2spec"

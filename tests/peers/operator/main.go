@@ -16,7 +16,10 @@ import (
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
 )
 
-var leaderElect = flag.Bool("leader-elect", false, "act only while holding the Lease gateway/site-operator")
+var (
+	leaderElect = flag.Bool("leader-elect", false, "act only while holding the Lease gateway/site-operator")
+	verbosity   = flag.Int("v", 0, "verbosity of the log; 4 shows client-go's watches and retries")
+)
 
 func newManager(config *rest.Config) (ctrl.Manager, error) {
 	scheme := runtime.NewScheme()
@@ -41,6 +44,7 @@ func newManager(config *rest.Config) (ctrl.Manager, error) {
 
 func main() {
 	flag.Parse()
+	slog.SetLogLoggerLevel(slog.Level(-*verbosity))
 	ctrl.SetLogger(logr.FromSlogHandler(slog.Default().Handler()))
 
 	manager, err := newManager(ctrl.GetConfigOrDie())

@@ -88,10 +88,18 @@ pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, own
     }
 }
 
-/// Whether an owner may adopt objects. A request to the API checks that it still exists and is not terminating.
-pub(crate) async fn may_adopt(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<bool, Error> {
+/// Fails unless the API confirms that an owner still exists and is not terminating. A run that went on without the
+/// adoption would replace the objects that the owner's deletion has orphaned.
+pub(crate) async fn confirm_adopter(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<(), Error> {
     let fresh = get_live::<PartialObject>(client, gvr, &owner.namespace, &owner.name).await?;
-    Ok(fresh.is_some_and(|fresh| fresh.metadata.uid == owner.uid && !fresh.metadata.is_terminating()))
+    if fresh.is_none_or(|fresh| fresh.metadata.uid != owner.uid || fresh.metadata.is_terminating()) {
+        return Err(Error::Pending(format!(
+            "the cache does not show the deletion of {} {} yet",
+            gvr.kind,
+            owner.key()
+        )));
+    }
+    Ok(())
 }
 
 /// Makes the API server store an object again, with defaults that were added since it was written. Returns the object.

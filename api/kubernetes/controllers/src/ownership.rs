@@ -75,7 +75,8 @@ pub(crate) async fn apply<T: Claimable>(
     for object in &released {
         control::release(client, gvr, object.meta(), &owner.uid).await?;
     }
-    if !adopted.is_empty() && control::may_adopt(client, owner_gvr, owner).await? {
+    if !adopted.is_empty() {
+        control::confirm_adopter(client, owner_gvr, owner).await?;
         for object in adopted {
             control::adopt(client, gvr, object.meta(), owner_gvr, owner).await?;
             kept.push(object);

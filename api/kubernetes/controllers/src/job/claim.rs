@@ -113,9 +113,10 @@ impl Jobs {
             self.patch_pod(&pod.metadata, gone).await?;
         }
         orphans.retain(|pod| pod.deleted == 0 && selects(job, pod));
-        if orphans.is_empty() || !control::may_adopt(&self.context.client, &Gvr::JOBS, meta).await? {
+        if orphans.is_empty() {
             return Ok(!released.is_empty());
         }
+        control::confirm_adopter(&self.context.client, &Gvr::JOBS, meta).await?;
         for pod in &orphans {
             let owner = control::controller_ref(&Gvr::JOBS, meta);
             let own = json!({"uid": pod.metadata.uid, "ownerReferences": [owner], "finalizers": [TRACKING]});

@@ -60,6 +60,8 @@ pub(crate) struct Jobs {
     no_backoff: Backoff,
     /// Backoffs by the uid of an unfinished Job.
     backoffs: Mutex<FxHashMap<Arc<str>, Backoff>>,
+    /// By the key of a Job: the resource version that its last status has replaced, until the cache has another.
+    replaced: Mutex<FxHashMap<Key, Arc<str>>>,
     /// Uids of the Jobs whose deletion the watch has shown, the latest first. Their pods need no request for the Job.
     deleted: Mutex<VecDeque<Arc<str>>>,
     /// Whether `spec.managedBy` counts.
@@ -78,6 +80,7 @@ impl Jobs {
             expectations: Expectations::default(),
             no_backoff: Backoff::new(config),
             backoffs: Mutex::default(),
+            replaced: Mutex::default(),
             deleted: Mutex::default(),
             reads_managed_by: config.job_managed_by,
             reads_replacement_policy: config.job_pod_replacement_policy,
@@ -172,11 +175,16 @@ impl Jobs {
     }
 
     /// Writes the status. The resource version must match, so that each pod is counted exactly once.
-    async fn write_status(&self, job: &Job, status: &JobStatus) -> Result<(), Error> {
-        if *status == job.status {
+    async fn write_status(&self, key: &Key, job: &Job, status: &JobStatus) -> Result<(), Error> {
+        let meta = &job.metadata;
+        // An outdated status lacks the pods that were counted since, so the run would replace them. The conflict of
+        // the write ends that run.
+        let is_outdated = self.replaced.lock().get(key) == Some(&meta.resource_version);
+        if *status == job.status && !is_outdated {
+            self.replaced.lock().remove(key);
             return Ok(());
         }
-        let meta = &job.metadata;
+
         let patch = json!({
             "metadata": control::guard(meta),
             "status": {
@@ -193,7 +201,9 @@ impl Jobs {
                 "conditions": if status.conditions.is_empty() { None } else { Some(&status.conditions) },
             },
         });
-        control::patch_status(&self.context.client, &Gvr::JOBS, meta, &patch).await
+        control::patch_status(&self.context.client, &Gvr::JOBS, meta, &patch).await?;
+        self.replaced.lock().insert(key.clone(), meta.resource_version.clone());
+        Ok(())
     }
 }
 
@@ -208,7 +218,10 @@ impl Controller for Jobs {
         if let Some(pod) = key.strip_prefix(claim::POD_KEY) {
             return self.release_abandoned(pod).await.map(|()| None);
         }
-        let Some(mut job) = self.context.jobs.get(key) else { return Ok(None) };
+        let Some(mut job) = self.context.jobs.get(key) else {
+            self.replaced.lock().remove(key);
+            return Ok(None);
+        };
         if !self.reads_managed_by {
             Arc::make_mut(&mut job).spec.managed_by = None;
         }
@@ -227,7 +240,7 @@ impl Controller for Jobs {
         if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
             plan.status.start_time.clone_from(&job.status.start_time);
         }
-        self.write_status(&job, &plan.status).await?;
+        self.write_status(key, &job, &plan.status).await?;
         for (normal, reason, message) in &plan.events {
             if *normal {
                 self.events.normal(&Gvr::JOBS, &job.metadata, reason, message);

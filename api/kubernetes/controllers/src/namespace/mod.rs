@@ -165,7 +165,9 @@ impl Controller for Namespaces {
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let Some(namespace) = self.context.namespaces.get(key) else { return Ok(None) };
+        // The cache may still show a terminating namespace whose name belongs to a new one by now.
+        let live = control::get_live::<Namespace>(&self.context.client, &Gvr::NAMESPACES, "", key).await?;
+        let Some(namespace) = live else { return Ok(None) };
         let wanted = namespace.spec.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         if !namespace.metadata.is_terminating() || !wanted {
             return Ok(None);

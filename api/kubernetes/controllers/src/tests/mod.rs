@@ -14,6 +14,7 @@ mod quota;
 mod roles;
 mod services;
 mod shutdown;
+mod stale_caches;
 mod storage;
 mod versions;
 pub(crate) mod views;

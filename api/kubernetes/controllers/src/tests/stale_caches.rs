@@ -1,0 +1,97 @@
+//! Single runs of a controller whose caches advance only when the test says so.
+
+use kelson_wire::kube::{Keyed, ListParams};
+
+use super::*;
+use crate::context::ControllerContext;
+use crate::job::Jobs;
+use crate::namespace::Namespaces;
+use crate::replicaset::ReplicaSets;
+
+async fn context() -> Arc<ControllerContext> {
+    Arc::new(ControllerContext::new(api_server().await, Features::default()))
+}
+
+async fn list(client: &Client, gvr: &Gvr) -> Vec<Value> {
+    client.list::<Value>(gvr, "", &ListParams::default()).await.unwrap().items
+}
+
+/// Runs an informer until it has the current version of each object.
+async fn refresh<T: Keyed>(client: &Client, gvr: &Gvr, informer: &Arc<Informer<T>>) {
+    let is_current = poll::until(gvr.resource, async || {
+        let is_cached = |object: &Value| {
+            informer.all().iter().any(|cached| object["metadata"]["resourceVersion"] == *cached.meta().resource_version)
+        };
+        list(client, gvr).await.iter().all(is_cached).then_some(()).ok_or("outdated")
+    });
+    tokio::select! {
+        () = informer.clone().run(client.clone()) => panic!("the informer has ended"),
+        () = is_current => {}
+    }
+}
+
+async fn patch_only_pod(client: &Client, subresource: &str, patch: Value) {
+    let pods = list(client, &Gvr::PODS).await;
+    assert_eq!(pods.len(), 1);
+    let name = pods[0]["metadata"]["name"].as_str().unwrap();
+    client.patch::<IgnoredAny>(&Gvr::PODS, "default", name, subresource, PatchKind::Merge, &patch).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_namespace_that_is_created_again_keeps_its_content() {
+    let context = context().await;
+    let client = &context.client;
+    let controller = Namespaces::new(&context);
+    let namespace = json!({"metadata": {"name": "team"}});
+    create(client, &Gvr::NAMESPACES, namespace.clone()).await;
+    client.delete(&Gvr::NAMESPACES, "", "team", &json!({})).await.unwrap();
+    refresh(client, &Gvr::NAMESPACES, &context.namespaces).await;
+    controller.sync(&"team".into()).await.unwrap();
+
+    create(client, &Gvr::NAMESPACES, namespace).await;
+    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "login"}});
+    poll::until("a Secret", async || client.create::<IgnoredAny>(&Gvr::SECRETS, "team", &secret).await).await;
+    let outcome = controller.sync(&"team".into()).await;
+    assert_eq!(list(client, &Gvr::SECRETS).await.len(), 1, "{outcome:?}");
+}
+
+#[tokio::test]
+async fn a_deleted_owner_does_not_replace_its_orphans() {
+    let context = context().await;
+    let client = &context.client;
+    let controller = ReplicaSets::new(&context, &Config::default());
+    let key = Key::from("default/web");
+    create(client, &Gvr::REPLICA_SETS, deployment(1)).await;
+    refresh(client, &Gvr::REPLICA_SETS, &context.replica_sets).await;
+    controller.sync(&key).await.unwrap();
+    refresh(client, &Gvr::PODS, &context.pods).await;
+
+    client.delete(&Gvr::REPLICA_SETS, "default", "web", &json!({"propagationPolicy": "Orphan"})).await.unwrap();
+    patch_only_pod(client, "", json!({"metadata": {"ownerReferences": null}})).await;
+    refresh(client, &Gvr::PODS, &context.pods).await;
+    let outcome = controller.sync(&key).await;
+    assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+}
+
+#[tokio::test]
+async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
+    let context = context().await;
+    let client = &context.client;
+    let controller = Jobs::new(&context, &Config::default());
+    let key = Key::from("default/work");
+    let mut template = template("v1");
+    template["spec"]["restartPolicy"] = "Never".into();
+    create(client, &Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": {"template": template}})).await;
+    refresh(client, &Gvr::JOBS, &context.jobs).await;
+    controller.sync(&key).await.unwrap();
+
+    patch_only_pod(client, "status", json!({"status": {"phase": "Succeeded"}})).await;
+    refresh(client, &Gvr::JOBS, &context.jobs).await;
+    refresh(client, &Gvr::PODS, &context.pods).await;
+    controller.sync(&key).await.unwrap();
+
+    // The cache shows the pod without its finalizer, but not the status that has counted it.
+    refresh(client, &Gvr::PODS, &context.pods).await;
+    let outcome = controller.sync(&key).await;
+    assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+}

@@ -150,6 +150,11 @@ impl Certificates {
         Ok(kubeconfig(&self.server(), self.ca_pem(), &self.authority.admin()?))
     }
 
+    /// The kubeconfig of another user with all rights. `name` is also that of its files.
+    pub fn superuser(&self, name: &str) -> Result<String> {
+        Ok(kubeconfig(&self.server(), self.ca_pem(), &self.authority.client(name, name, &["system:masters"])?))
+    }
+
     /// Writes the administrator's kubeconfig, readable by its owner alone, in place of whatever the file holds.
     ///
     /// # Errors

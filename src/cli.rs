@@ -56,6 +56,11 @@ pub enum Command {
     Nodesim(crate::nodesim::NodesimOptions),
     /// A local program in place of a simulated pod: with its account, variables, files and webhook calls.
     Run(crate::run::RunOptions),
+    /// Find bugs in an operator: run a scenario with a fault or a crash at each of its writes.
+    Check(Box<crate::check::CheckOptions>),
+    /// One run of a check: started by `kelson check`.
+    #[command(hide = true)]
+    CheckRun { folder: Option<PathBuf> },
     /// Nodes with real containers, beside or instead of simulated ones.
     #[command(subcommand)]
     Node(crate::node::NodeCommand),

@@ -4,6 +4,7 @@ mod apiserver;
 mod bench;
 mod certificates;
 mod chaos;
+mod check;
 mod cli;
 mod client;
 mod cloud;
@@ -118,7 +119,9 @@ fn main() -> ExitCode {
             Err(anyhow::anyhow!("a member has no --log: use `-- --log-level LEVEL`"))
         }
         Command::Migrate(options) if options.follow => options.run_member(&program),
-        Command::Run(options) => run::main(options, &cli.log),
+        Command::Check(options) => Ok(check::main(options, &cli.log)),
+Command::CheckRun { folder } => check::worker::main(folder.as_deref(), &cli.log),
+Command::Run(options) => run::main(options, &cli.log),
         _ => server::config_file::apply(&matches)
             .and_then(|configured| start(configured.unwrap_or(cli)))
             .map(|()| ExitCode::SUCCESS),
@@ -178,7 +181,7 @@ fn start(cli: Cli) -> Result<()> {
             Command::Explain(what) => scheduler::explain(what).await,
             Command::Replay(options) => replay::run(options).await,
             Command::Nodesim(options) => nodesim::run(options).await,
-            Command::Run(_) => unreachable!("main starts the program"),
+            Command::Run(_) | Command::Check(_) | Command::CheckRun { .. } => unreachable!("main starts the program"),
             Command::Node(command) => node::run(command).await,
             Command::Chaos(options) => chaos::run(options).await,
             Command::Cloud(options) => cloud::run(options).await,

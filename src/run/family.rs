@@ -11,21 +11,29 @@ use rustix::process::{Pid, Signal, kill_process};
 pub(super) const MARKER: &str = "KELSON_RUN";
 
 #[derive(Clone)]
-pub(super) struct Family {
+pub struct Family {
     /// The marker with its value, as in an environment.
     marker: Vec<u8>,
+/// Whether all descendants of this process belong to it.
+has_descendants: bool,
 }
 
 impl Family {
     /// `folder` is the value of the marker, which is unique while the command runs.
     pub fn new(folder: &Path) -> Family {
-        Family { marker: [MARKER.as_bytes(), b"=", folder.as_os_str().as_bytes()].concat() }
+        Family { has_descendants: true, ..Family::marked(MARKER, folder) }
     }
 
-    /// The descendants of this process, and those with the marker.
+    /// Only the processes in which a variable has this value.
+    pub fn marked(variable: &str, value: &Path) -> Family {
+        Family { marker: [variable.as_bytes(), b"=", value.as_os_str().as_bytes()].concat(), has_descendants: false }
+    }
+
     fn members(&self) -> Vec<u32> {
-        let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-        let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let all = ids_in("/proc");
+        if !self.has_descendants {
+            return all.filter(|pid| self.is_marked(*pid)).collect();
+        }
         let parents: HashMap<u32, u32> = all.filter_map(|pid| Some((pid, parent(pid)?))).collect();
 
         let is_descendant = |pid: &u32| {
@@ -53,6 +61,12 @@ impl Family {
             send(pid, Signal::KILL);
         }
     }
+}
+
+/// The IDs of the processes or threads in a folder of /proc.
+pub fn ids_in(folder: &str) -> impl Iterator<Item = u32> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 /// Sends a signal to a process, which may have ended.

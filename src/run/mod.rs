@@ -1,14 +1,16 @@
 //! `kelson run`: a local process plays a container of a simulated pod.
 
 mod account;
-mod family;
+pub mod family;
 mod mounts;
+pub mod namespaces;
 mod ports;
 mod process;
 mod target;
 mod volumes;
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -19,7 +21,8 @@ use tokio::process::Command;
 
 use self::mounts::PodFolder;
 use self::process::{Process, Signals};
-use self::target::{Attached, Target, Workload};
+use self::target::{Attached, Target};
+pub use self::target::{Workload, find_container};
 use self::volumes::Volumes;
 use crate::client::ClientOptions;
 use crate::{interval, log_filter, runtime};
@@ -46,6 +49,12 @@ pub struct RunOptions {
     /// Show the volumes only below $KELSON_POD_ROOT, for machines without user namespaces.
     #[arg(long)]
     no_mounts: bool,
+    /// For `kelson check`: where the pod's files go. TMPDIR would also change paths of the program.
+    #[arg(long, hide = true)]
+    temp_dir: Option<PathBuf>,
+    /// For `kelson check`: a variable that the container's must not replace.
+    #[arg(long, hide = true)]
+    keep_env: Vec<String>,
     /// The program. Without arguments of its own it gets those of the container.
     #[arg(last = true, required = true, value_name = "PROGRAM")]
     command: Vec<OsString>,
@@ -58,7 +67,8 @@ pub fn main(options: &RunOptions, log: &str) -> Result<ExitCode> {
         .with_writer(std::io::stderr)
         .with_ansi(false)
         .init();
-    let folder = if options.no_mounts { PodFolder::plain()? } else { PodFolder::private()? };
+    let parent = options.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
+let folder = if options.no_mounts { PodFolder::plain(&parent)? } else { PodFolder::private(&parent)? };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
     runtime::run(runtime, Box::pin(play(options, &folder)))
 }
@@ -115,7 +125,7 @@ fn apply(event: SetupEvent, volumes: &mut Volumes) -> Result<()> {
 fn command(options: &RunOptions, setup: &ContainerSetup) -> Result<Command> {
     let (program, arguments) = options.command.split_first().context("name a program after --")?;
     let mut command = Command::new(program);
-    command.args(arguments).envs(&setup.variables);
+    command.args(arguments).envs(setup.variables.iter().filter(|(name, _)| !options.keep_env.contains(name)));
 
     if arguments.is_empty() && !options.no_args && !setup.arguments.is_empty() {
         // They may have the values of Secrets, so they are not shown.

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
-use rustix::process::{getegid, geteuid};
 use tokio::process::Command;
+
+use super::namespaces::{self, checked};
 
 const NO_NAMESPACE: &str = "cannot mount in a user namespace; allow that (on Ubuntu: `sudo sysctl \
                             kernel.apparmor_restrict_unprivileged_userns=0`), or use --no-mounts";
@@ -31,16 +32,16 @@ pub(super) struct PodFolder {
 }
 
 impl PodFolder {
-    pub fn plain() -> Result<PodFolder> {
+    pub fn plain(parent: &Path) -> Result<PodFolder> {
         let created =
-            tempfile::Builder::new().prefix("kelson-run-").permissions(PermissionsExt::from_mode(0o700)).tempdir();
+            tempfile::Builder::new().prefix("kelson-run-").permissions(PermissionsExt::from_mode(0o700)).tempdir_in(parent);
         let path = created.context("cannot create a temporary folder; set TMPDIR")?.keep();
         Ok(PodFolder { path: path.canonicalize()?, is_private: false })
     }
 
     /// Moves this process into a mount namespace. It must have one thread.
-    pub fn private() -> Result<PodFolder> {
-        let mut folder = PodFolder::plain()?;
+    pub fn private(parent: &Path) -> Result<PodFolder> {
+        let mut folder = PodFolder::plain(parent)?;
         folder.is_private = true;
         enter_namespaces().and_then(|()| mount_memory(&folder.path)).context(NO_NAMESPACE)?;
         Ok(folder)
@@ -166,19 +167,8 @@ fn resolved(path: &Path) -> PathBuf {
     path.ancestors().find_map(resolve).unwrap_or_else(|| path.into())
 }
 
-/// The user keeps its IDs, so the program has no capabilities, and the files that it writes have the usual owner.
 fn enter_namespaces() -> io::Result<()> {
-    // SAFETY: unshare(2) accesses no memory, and these flags leave the descriptors as they are.
-    let unshare = |flags| checked(unsafe { libc::unshare(flags) });
-    let user = geteuid().as_raw();
-    let group = getegid().as_raw();
-
-    if unshare(libc::CLONE_NEWNS).is_err() {
-        unshare(libc::CLONE_NEWUSER | libc::CLONE_NEWNS)?;
-        fs::write("/proc/self/setgroups", "deny")?;
-        fs::write("/proc/self/uid_map", format!("{user} {user} 1"))?;
-        fs::write("/proc/self/gid_map", format!("{group} {group} 1"))?;
-    }
+    namespaces::enter(libc::CLONE_NEWNS)?;
     mount(Path::new("/"), Path::new("/"), libc::MS_REC | libc::MS_PRIVATE)
 }
 
@@ -208,8 +198,4 @@ fn mount(source: &Path, target: &Path, flags: libc::c_ulong) -> io::Result<()> {
 
 fn c_path(path: &Path) -> io::Result<CString> {
     Ok(CString::new(path.as_os_str().as_bytes())?)
-}
-
-fn checked(result: libc::c_int) -> io::Result<()> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use kelson_nodesim::local_process::{AttachError, ContainerSetup, PodConnection, SetupEvent};
+use kelson_objects::Object;
 use kelson_objects::apps::{Deployment, ReplicaSet};
 use kelson_objects::core::{Container, Pod};
 use kelson_objects::meta::ObjectMeta;
@@ -26,7 +27,7 @@ const REVISION: &str = "deployment.kubernetes.io/revision";
 
 /// A pod, or the controller of pods.
 #[derive(Clone)]
-pub(super) struct Workload {
+pub struct Workload {
     gvr: Gvr,
     name: String,
 }
@@ -43,6 +44,12 @@ impl Workload {
         };
         let (gvr, _) = KINDS.into_iter().find(is_meant).ok_or(expected)?;
         Ok(Workload { gvr, name: name.into() })
+    }
+
+    /// The pod, or the template of the pods.
+    pub async fn template(&self, client: &Client, namespace: &str) -> Result<Pod> {
+        let object: Deployment = client.get(&self.gvr, namespace, &self.name).await?;
+        Ok(object.spec().template().present().map_or(object.json(), Object::json).clone().into())
     }
 }
 
@@ -103,7 +110,8 @@ impl<'a> Target<'a> {
 
         for pod in pods.into_iter().filter(is_active) {
             let name = pod.metadata().name().to_owned();
-            let attached = PodConnection::attach(&*self.transport, self.namespace, &name, self.container(&pod)?).await;
+            let container = find_container(&pod, self.container)?.name();
+let attached = PodConnection::attach(&*self.transport, self.namespace, &name, container).await;
             let why = match attached {
                 Ok(mut connection) => loop {
                     match connection.setup.next().await {
@@ -150,16 +158,16 @@ impl<'a> Target<'a> {
         pods.retain(|pod| is_owned(pod.metadata(), &owner));
         Ok(pods)
     }
+}
 
-    fn container<'p>(&self, pod: &'p Pod) -> Result<&'p str> {
-        let names: Vec<&str> =
-            pod.spec().containers().iter().chain(pod.spec().init_containers()).map(Container::name).collect();
-        let find = |wanted: &str| names.iter().find(|name| **name == wanted);
-        let default = pod.metadata().annotations().get("kubectl.kubernetes.io/default-container");
+/// The named container, or the one that kubectl chooses.
+pub fn find_container<'p>(pod: &'p Pod, name: Option<&str>) -> Result<&'p Container> {
+    let all = || pod.spec().containers().iter().chain(pod.spec().init_containers());
+    let find = |wanted: &str| all().find(|container| container.name() == wanted);
+    let default = pod.metadata().annotations().get("kubectl.kubernetes.io/default-container");
 
-        let found = self.container.map_or(default.and_then(find).or(names.first()), find);
-        found.copied().with_context(|| format!("--container must be one of: {}", names.join(", ")))
-    }
+    let found = name.map_or(default.and_then(find).or(all().next()), find);
+    found.with_context(|| format!("--container must be one of: {}", Vec::from_iter(all().map(Container::name)).join(", ")))
 }
 
 fn is_owned(metadata: &ObjectMeta, uid: &str) -> bool {

@@ -1,0 +1,113 @@
+//! Chooses the faults of each run, and shrinks those of a failure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kelson_common::sort;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use super::injection::{FaultKind, Injection};
+use super::outcome::ApiUse;
+use super::writes::{SeenWrite, WritePoint};
+use crate::scenario::Scenario;
+
+/// Most faults in a combination.
+const MAX_FAULTS: usize = 3;
+/// Draws in a row without a new combination, after which there is probably none left.
+const MAX_MISSES: usize = 1_000;
+/// Number of later checkpoints at which the operator restarts on the state from before a write.
+const STALE_RESTARTS: usize = 2;
+
+/// The faults of one run.
+pub(super) type Trial = Vec<Injection>;
+
+/// Each applicable fault at each write and step, those first that find most.
+pub(super) fn systematic(scenario: &Scenario, points: &[(WritePoint, SeenWrite)], uses: ApiUse, kinds: &[FaultKind]) -> Vec<Trial> {
+    let mut ranked: Vec<(usize, Trial)> = Vec::new();
+    let mut similar = BTreeMap::new();
+    for (at, (point, seen)) in points.iter().enumerate() {
+        let repetitions = similar.entry((seen.step, &seen.write.verb, &seen.write.resource)).or_insert(0);
+        let rank = write_rank(seen) + (*repetitions / 2).min(4);
+        let is_first_of_step = at == 0 || points[at - 1].1.step != seen.step;
+        let is_first_deletion = *repetitions == 0 && seen.write.verb.starts_with("delete");
+        *repetitions += 1;
+
+        let at_write = |kind, step| Injection { kind, write: Some(point.clone()), step };
+        let applies = |kind: &&FaultKind| match kind {
+            FaultKind::Conflict => seen.has_precondition,
+            FaultKind::Outage => scenario.next_action(seen.step).is_some(),
+            // The leader notices the loss seconds later, so the exact write does not matter.
+            FaultKind::LoseLease => uses.leases && is_first_of_step,
+            FaultKind::StaleRestart => false,
+            _ => true,
+        };
+        ranked.extend(kinds.iter().filter(applies).map(|kind| (rank, vec![at_write(*kind, None)])));
+        if seen.write.verb == "create" {
+            // The retry after the error does not find the object in the cache.
+            ranked.push((rank, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
+        }
+        if uses.stale_reads && (is_first_of_step || is_first_deletion) {
+            let later = scenario.next_action(seen.step).into_iter().flat_map(|next| next..=scenario.steps.len());
+            let steps = later.filter(|step| scenario.has_checkpoint(*step)).take(STALE_RESTARTS);
+            ranked.extend(steps.map(|step| (rank, vec![at_write(FaultKind::StaleRestart, Some(step))])));
+        }
+    }
+    for step in (1..=scenario.steps.len()).filter(|step| !scenario.is_wait(*step)) {
+        let fitting = kinds.iter().filter(|kind| kind.fits_step());
+        ranked.extend(fitting.map(|&kind| (0, vec![Injection { kind, write: None, step: Some(step) }])));
+    }
+
+    let is_possible = |fault: &Injection| kinds.contains(&fault.kind) && (uses.watches || !fault.kind.holds_watches());
+    let mut planned = BTreeSet::new();
+    ranked.retain(|(_, trial)| trial.iter().all(is_possible) && planned.insert(trial.clone()));
+    sort::by_key(&mut ranked, |(rank, trial)| rank + fault_rank(&trial[0]));
+    ranked.into_iter().map(|(_, trial)| trial).collect()
+}
+
+/// A status is mostly computed anew in each reconciliation, and what an operator does at its start is repeated anyway.
+fn write_rank(seen: &SeenWrite) -> usize {
+    2 * usize::from(seen.write.resource.ends_with("/status")) + 3 * usize::from(seen.step == 0)
+}
+
+fn fault_rank(fault: &Injection) -> usize {
+    match fault.kind {
+        FaultKind::Outage | FaultKind::StaleRestart if fault.write.is_some() => 1,
+        FaultKind::ExpiredWatch if fault.write.is_some() => 3,
+        // Client libraries handle these two.
+        FaultKind::Throttle | FaultKind::LoseLease => 5,
+        _ => 0,
+    }
+}
+
+/// Cuts a plan to `runs`, or extends it with combinations of its faults.
+pub(super) fn resize(plan: &mut Vec<Trial>, runs: usize, seed: u64) {
+    let faults = Vec::from_iter(plan.iter().filter(|trial| trial.len() == 1).flatten().cloned());
+    let mut planned = BTreeSet::from_iter(plan.iter().cloned());
+    let mut random = StdRng::seed_from_u64(seed);
+    let mut misses = 0;
+
+    plan.truncate(runs);
+    while plan.len() < runs && misses < MAX_MISSES {
+        let size = random.random_range(2..=MAX_FAULTS);
+        let trial = Trial::from_iter(BTreeSet::from_iter(faults.choose_multiple(&mut random, size).cloned()));
+        // A request has only one response.
+        let places = BTreeSet::from_iter(trial.iter().map(|fault| (&fault.write, fault.step)));
+        misses += 1;
+        if places.len() == size && planned.insert(trial.clone()) {
+            plan.push(trial);
+            misses = 0;
+        }
+    }
+}
+
+/// Leaves faults out until each remaining one is needed. `fails` runs a trial.
+pub(super) async fn shrink(mut trial: Trial, fails: impl AsyncFn(&Trial) -> bool) -> Trial {
+    while trial.len() > 1 {
+        let smaller = Vec::from_iter((0..trial.len()).map(|at| [&trial[..at], &trial[at + 1..]].concat()));
+        let failed = futures_util::future::join_all(smaller.iter().map(|trial| fails(trial))).await;
+        let Some((found, _)) = smaller.into_iter().zip(failed).find(|(_, failed)| *failed) else { break };
+        trial = found;
+    }
+    trial
+}

@@ -1,0 +1,80 @@
+//! Carries out one step, and the setup.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use tokio::time::{sleep, timeout};
+
+use super::fork::Fork;
+use crate::oracle::Recorder;
+use crate::scenario::{Action, ObjectClient, Scenario, Step};
+
+/// Time between two attempts of a step.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Samples in a row without work, after which the setup goes on.
+const QUIET_SAMPLES: usize = 4;
+
+/// One attempt. A `wait` fails until its object is as expected.
+pub(super) async fn attempt(fork: &dyn Fork, objects: &ObjectClient, step: &Step) -> Result<()> {
+    let namespace = &step.namespace;
+    match &step.action {
+        Action::Apply(manifests) => fork.apply(manifests, namespace).await,
+        Action::Patch(patch) => objects.patch(namespace, patch).await,
+        Action::Delete(delete) => objects.delete(namespace, delete).await,
+        Action::Wait(wait) => objects.check(namespace, wait).await,
+        Action::Run(command) => fork.shell(command, namespace).await,
+    }
+}
+
+/// Whether a later attempt can succeed. A webhook fails while the operator is down. A command may have done a part of
+/// its work, so it is not repeated.
+pub(super) fn is_transient(step: &Step, error: &str) -> bool {
+    match step.action {
+        Action::Wait(_) => true,
+        Action::Run(_) => false,
+        _ => ["failed calling webhook", "conversion webhook"].iter().any(|text| error.contains(text)),
+    }
+}
+
+/// Runs the setup of a scenario, and waits until the cluster is quiet.
+///
+/// # Errors
+/// The first step that fails.
+pub async fn set_up(fork: &dyn Fork, scenario: &Scenario) -> Result<()> {
+    let objects = ObjectClient::new(fork.admin().clone());
+    let recorder = Recorder::start(fork.store(), &scenario.ignore).await?;
+    let longest = Duration::from_secs(60);
+    settle(fork, &recorder, longest).await?;
+
+    for (number, step) in (1..).zip(&scenario.setup) {
+        let place = || format!("setup, step {number} ({step})");
+        complete(fork, &objects, step).await.with_context(place)?;
+        if step.settles || number == scenario.setup.len() {
+            settle(fork, &recorder, step.timeout).await.with_context(place)?;
+        }
+    }
+    Ok(())
+}
+
+async fn complete(fork: &dyn Fork, objects: &ObjectClient, step: &Step) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        match timeout(step.timeout, attempt(fork, objects, step)).await.context("raise its `timeout`")? {
+            Err(_) if matches!(step.action, Action::Wait(_)) && began.elapsed() < step.timeout => sleep(RETRY_INTERVAL).await,
+            result => return result,
+        }
+    }
+}
+
+async fn settle(fork: &dyn Fork, recorder: &Recorder, limit: Duration) -> Result<()> {
+    let began = Instant::now();
+    let mut quiet = 0;
+    while quiet < QUIET_SAMPLES {
+        let before = recorder.last_change();
+        sleep(RETRY_INTERVAL).await;
+        let has_changed = recorder.last_change() != before;
+        ensure!(!has_changed || began.elapsed() < limit, "the cluster does not become quiet; `ignore` what keeps changing");
+        quiet = if has_changed { 0 } else { quiet + usize::from(!fork.is_runnable() || began.elapsed() > limit) };
+    }
+    Ok(())
+}

@@ -1,0 +1,285 @@
+//! Keeps the operator running as a kubelet would, causes and ends the faults of a run, and measures idle time.
+//!
+//! All waits of a run are in idle time, which nearly stands still while a thread of the operator or of the cluster is
+//! runnable. So a loaded machine makes a run slower, and does not change its result.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+use super::fork::{Fork, Operator};
+use super::injection::{FaultKind, Injection};
+use super::leases;
+use super::outcome::RunRequest;
+use super::writes::Write;
+use crate::faults::{Fault, Plan};
+use crate::report::{Entry, EntryKind};
+
+/// Time between two samples.
+pub(super) const TICK: Duration = Duration::from_millis(25);
+/// A sample with a runnable thread counts so many times less. It must count, because an operator may spin.
+const BUSY_DIVISOR: u32 = 10;
+/// Longest hold of watches. An operator with a stale cache may write without end.
+const MAX_HOLD: Duration = Duration::from_secs(3);
+/// Quiet time after which fewer watches than before are accepted. client-go pauses up to 1.6 s before it lists again.
+const REWATCH_TIME: Duration = Duration::from_secs(2);
+/// Longest wait for the exit of a leader without a lease. client-go gives up after 10 s and one more attempt.
+const RENEW_DEADLINE: Duration = Duration::from_secs(13);
+/// Longest wait until the write of a crash is applied.
+const CRASH_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay of the first restart after an exit. It doubles with each further one in a step.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+/// Exits in one step after which the operator is not started again.
+const MAX_EXITS: u32 = 6;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// Until it has made more than these requests, and is ready.
+    Starting { requests: u64 },
+    Running,
+    BackOff { until: Duration },
+    /// Until the cluster is quiet.
+    Down,
+    /// Until the next step that changes something.
+    DownUntilNextStep,
+}
+
+pub(super) struct Supervisor<'a> {
+    fork: &'a dyn Fork,
+    operator: &'a mut dyn Operator,
+    faults: &'a [Injection],
+    /// The index of the fault for each of the injector's rules.
+    rules: Vec<usize>,
+    phase: Phase,
+    held_since: Option<Duration>,
+    lease_lost_at: Option<Duration>,
+    /// Open watches while the operator last ran undisturbed, and the most since the disturbance.
+    usual_watches: usize,
+    watches: usize,
+    exits: u32,
+    last_change: Option<Instant>,
+    quiet_since: Duration,
+    /// Idle time since the start.
+    pub now: Duration,
+    pub fired: Vec<bool>,
+    pub events: Vec<Entry>,
+    /// Why the operator is not started again.
+    pub crash_loop: Option<String>,
+}
+
+impl<'a> Supervisor<'a> {
+    /// Sets the rules, and starts the operator.
+    pub async fn start(fork: &'a dyn Fork, operator: &'a mut dyn Operator, request: &'a RunRequest) -> Result<Supervisor<'a>> {
+        let rules = request.faults.iter().map(Injection::rule).collect::<Result<Vec<_>>>()?;
+        fork.injector().observe(operator.clients());
+        fork.injector().set_plan(Plan::new(0, rules.iter().flatten().cloned().collect()));
+
+        let mut supervisor = Supervisor {
+            fork,
+            operator,
+            faults: &request.faults,
+            rules: (0..rules.len()).filter(|at| rules[*at].is_some()).collect(),
+            phase: Phase::Down,
+            held_since: None,
+            lease_lost_at: None,
+            usual_watches: 0,
+            watches: 0,
+            exits: 0,
+            last_change: None,
+            quiet_since: Duration::ZERO,
+            now: Duration::ZERO,
+            fired: vec![false; rules.len()],
+            events: Vec::new(),
+            crash_loop: None,
+        };
+        supervisor.start_operator().await?;
+        Ok(supervisor)
+    }
+
+    pub fn log(&self) -> String {
+        self.operator.log()
+    }
+
+    pub fn record(&mut self, kind: EntryKind, text: impl Into<String>) {
+        self.events.push(Entry { at: self.fork.injector().elapsed(), kind, text: text.into(), result: String::new() });
+        self.restart_quiet_time();
+    }
+
+    pub fn restart_quiet_time(&mut self) {
+        self.quiet_since = self.now;
+    }
+
+    /// Idle time since the last change.
+    pub fn quiet_time(&self) -> Duration {
+        self.now - self.quiet_since
+    }
+
+    pub fn is_down_until_next_step(&self) -> bool {
+        self.phase == Phase::DownUntilNextStep
+    }
+
+    /// Whether the operator is ready, and has opened its watches.
+    pub fn is_up(&self) -> bool {
+        self.phase == Phase::Running && (self.watches >= self.usual_watches || self.quiet_time() >= REWATCH_TIME)
+    }
+
+    /// Whether a fault still lasts.
+    pub fn is_disturbed(&self) -> bool {
+        self.held_since.is_some() || self.lease_lost_at.is_some() || matches!(self.phase, Phase::Down | Phase::DownUntilNextStep)
+    }
+
+    /// Takes a sample, one [`TICK`] or more after the last. Outages and holds end after the quiet time `recovery`.
+    pub async fn sample(&mut self, last_change: Instant, recovery: Duration) -> Result<()> {
+        let activity = self.fork.injector().activity();
+        let has_changed = self.last_change.replace(last_change) != Some(last_change);
+        let is_waiting = has_changed || !(self.fork.is_runnable() || self.operator.is_runnable());
+        self.now += if is_waiting { TICK } else { TICK / BUSY_DIVISOR };
+        let has_new_watch = self.phase == Phase::Running && self.held_since.is_none() && activity.open_watches > self.watches;
+        if has_new_watch {
+            self.watches = activity.open_watches;
+        }
+        if has_changed || has_new_watch {
+            self.restart_quiet_time();
+        }
+
+        self.follow_rules().await?;
+        self.follow_process(activity.requests).await?;
+        self.lease_lost_at = self.lease_lost_at.filter(|at| self.now - *at < RENEW_DEADLINE);
+        self.recover(recovery).await
+    }
+
+    /// Reacts to the rules that have fired since the last sample.
+    async fn follow_rules(&mut self) -> Result<()> {
+        for (at, count) in self.rules.clone().into_iter().zip(self.fork.injector().injected()) {
+            if count == 0 || std::mem::replace(&mut self.fired[at], true) {
+                continue;
+            }
+            self.restart_quiet_time();
+            if matches!(self.faults[at].kind, FaultKind::Crash | FaultKind::Outage) {
+ let _ = tokio::time::timeout(CRASH_TIMEOUT, self.fork.injector().crashed()).await;
+}
+match self.faults[at].kind {
+                FaultKind::Crash => {
+                    self.kill("the operator is killed").await;
+                    self.start_operator().await?;
+                }
+                FaultKind::Outage => {
+                    self.kill("the operator is killed, and stays down during the next step").await;
+                    self.phase = Phase::DownUntilNextStep;
+                }
+                FaultKind::LoseLease => self.lease_lost_at = Some(self.now),
+                kind if kind.holds_watches() => self.held_since = Some(self.now),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn follow_process(&mut self, requests: u64) -> Result<()> {
+        if let Some(status) = self.operator.exit_status() {
+            self.kill(&format!("the operator ends ({status})")).await;
+            self.phase = Phase::BackOff { until: self.now + RESTART_DELAY * (1 << self.exits.min(MAX_EXITS)) };
+            self.exits += 1;
+            self.crash_loop = (self.exits >= MAX_EXITS).then(|| format!("the operator keeps exiting ({status})"));
+        }
+        match self.phase {
+            Phase::BackOff { until } if self.now >= until => self.start_operator().await?,
+            Phase::Starting { requests: before } if requests > before && self.operator.is_ready().await => {
+                self.phase = Phase::Running;
+                self.held_since = self.held_since.and(Some(self.now));
+                self.restart_quiet_time();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    async fn recover(&mut self, recovery: Duration) -> Result<()> {
+        let is_quiet = self.quiet_time() >= recovery;
+        let is_over = |since: Duration| is_quiet && self.phase == Phase::Running || self.now - since > MAX_HOLD.max(recovery);
+        if self.held_since.is_some_and(is_over) {
+            self.held_since = None;
+            self.fork.injector().release_watches();
+            self.record(EntryKind::Fault, "the operator's watches catch up");
+            self.expect_watches();
+            // Expired watches must close before the open ones are counted.
+            tokio::time::sleep(TICK).await;
+        }
+        if is_quiet && self.phase == Phase::Down {
+            self.start_operator().await?;
+        }
+        Ok(())
+    }
+
+    fn expect_watches(&mut self) {
+        self.usual_watches = self.usual_watches.max(std::mem::take(&mut self.watches));
+    }
+
+    async fn kill(&mut self, why: &str) {
+        self.record(EntryKind::Crash, why);
+        self.operator.kill().await;
+        self.phase = Phase::Down;
+        self.lease_lost_at = None;
+        self.expect_watches();
+    }
+
+    async fn start_operator(&mut self) -> Result<()> {
+        leases::release(self.fork).await;
+        self.fork.injector().resume();
+        self.phase = Phase::Starting { requests: self.fork.injector().activity().requests };
+        self.record(EntryKind::Start, "the operator starts");
+        self.operator.start()
+    }
+
+    /// Lets an outage end when the cluster is quiet the next time.
+    pub fn end_outage(&mut self) {
+        if self.is_down_until_next_step() {
+            self.phase = Phase::Down;
+        }
+    }
+
+    /// Causes the faults that begin with a step.
+    pub async fn begin_step(&mut self, number: usize) {
+        self.exits = 0;
+        if self.is_up() && !self.is_disturbed() {
+            self.usual_watches = 0;
+        }
+        let faults = self.faults.iter().enumerate();
+        for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number) && fault.write.is_none()) {
+            self.fired[at] = true;
+            let of = "*".into();
+            let by = Duration::from_secs(3600);
+            match fault.kind {
+                FaultKind::StaleCache => self.hold(Fault::HoldWatch { of, by }, "the operator's watches fall behind"),
+                FaultKind::ExpiredWatch => self.hold(Fault::ExpireWatch { of, by }, "the operator's watches stall, and will expire"),
+                _ => self.kill("the operator is killed, and stays down during the next step").await,
+            }
+        }
+    }
+
+    fn hold(&mut self, fault: Fault, text: &str) {
+        self.fork.injector().disturb_watches(fault);
+        self.held_since = Some(self.now);
+        self.record(EntryKind::Fault, text);
+    }
+
+    /// Causes a stale restart if one is due after this step, and returns whether it was.
+    pub async fn restart_stale(&mut self, number: usize) -> Result<bool> {
+        let faults = self.faults.iter().enumerate();
+        for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number)) {
+            let Some(point) = fault.write.as_ref().filter(|_| !self.fired[at]) else { continue };
+            let requests = self.fork.injector().trace().requests;
+            let mut matches = requests.iter().filter(|one| Write::of(one).is_some_and(|write| point.pattern.matches(&write)));
+            let Some(request) = matches.nth(point.occurrence - 1) else { continue };
+
+            self.fired[at] = true;
+            self.kill("the operator is killed").await;
+            self.fork.injector().rewind(request.revision - 1);
+            self.held_since = Some(self.now);
+            let seconds = request.at.as_secs_f64();
+            self.record(EntryKind::Fault, format!("its next API server has the state from before the write at {seconds:.2} s"));
+            return self.start_operator().await.map(|()| true);
+        }
+        Ok(false)
+    }
+}

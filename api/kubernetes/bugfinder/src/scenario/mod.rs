@@ -1,0 +1,73 @@
+//! The scenario of a check: the cluster, and what a user does in it while the operator runs.
+
+mod actions;
+mod parse;
+mod step;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+pub(crate) use self::actions::ObjectClient;
+pub use self::step::Manifests;
+pub(crate) use self::step::{Action, Step};
+use crate::oracle::Ignore;
+
+/// The content of a scenario file.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Scenario {
+    /// Paths and commands are relative to this folder.
+    pub folder: PathBuf,
+    pub nodes: u32,
+    pub kubernetes_version: Option<String>,
+    /// Namespace of objects that name none.
+    pub namespace: String,
+    /// The cluster's own controllers, as in `--controllers`.
+    pub controllers: Option<Vec<String>>,
+    pub operator: OperatorSettings,
+    pub(crate) setup: Vec<Step>,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) ignore: Vec<Ignore>,
+}
+
+/// How the operator's command is started.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, expecting = "a map with pod, namespace, container or env")]
+#[non_exhaustive]
+pub struct OperatorSettings {
+    /// `KIND/NAME` of the workload that the command plays, as with `kelson run`.
+    pub pod: Option<String>,
+    pub namespace: Option<String>,
+    pub container: Option<String>,
+    pub env: BTreeMap<String, String>,
+}
+
+/// Steps have numbers from 1. Number 0 is the start of the operator.
+impl Scenario {
+    pub(crate) fn step(&self, number: usize) -> Option<&Step> {
+        self.steps.get(number.checked_sub(1)?)
+    }
+
+    /// The name of a step in reports, which is unique.
+    pub(crate) fn label(&self, number: usize) -> String {
+        self.step(number).map_or("start of the operator".into(), |step| format!("step {number}: {step}"))
+    }
+
+    pub(crate) fn is_wait(&self, number: usize) -> bool {
+        self.step(number).is_some_and(|step| matches!(step.action, Action::Wait(_)))
+    }
+
+    /// Whether states are compared after a step. Before a `wait` the state may be an intermediate one.
+    pub(crate) fn has_checkpoint(&self, number: usize) -> bool {
+        self.step(number).is_none_or(|step| step.settles) && !self.is_wait(number + 1)
+    }
+
+    /// The next step that changes something.
+    pub(crate) fn next_action(&self, after: usize) -> Option<usize> {
+        (after + 1..=self.steps.len()).find(|number| !self.is_wait(*number))
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads a scenario strictly. Errors have the line of the setting or step.
+
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use kelson_common::duration::GoDuration;
+use kelson_common::yaml::{self, YamlNode, YamlValue};
+use kelson_kube::KubernetesVersion;
+use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadata;
+use kelson_wire::kube::PatchKind;
+use serde::Deserialize;
+use serde_json::{Map, Value, from_value, json};
+
+use super::step::{Action, Manifests, ObjectName, Patch, Step, Wait};
+use super::{OperatorSettings, Scenario};
+
+const KEYS: [&str; 8] = ["nodes", "kubernetesVersion", "namespace", "controllers", "operator", "setup", "steps", "ignore"];
+const DEFAULT_NODES: u32 = 3;
+/// Each run registers its nodes again.
+const MAX_NODES: u32 = 1_000;
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a map with apply, patch, delete, wait or run")]
+struct StepFields {
+    apply: Option<Value>,
+    patch: Option<PatchFields>,
+    delete: Option<Value>,
+    wait: Option<Value>,
+    run: Option<String>,
+    name: Option<String>,
+    namespace: Option<String>,
+    settle: Option<bool>,
+    timeout: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a map with object, and merge, json or strategic")]
+struct PatchFields {
+    object: ObjectName,
+    #[serde(default)]
+    subresource: String,
+    merge: Option<Value>,
+    json: Option<Value>,
+    strategic: Option<Value>,
+}
+
+/// The keys of a file, and the tree that has their lines.
+struct Document {
+    fields: Map<String, Value>,
+    tree: YamlNode,
+}
+
+impl Scenario {
+    /// Reads the text of a scenario file that is in `folder`.
+    ///
+    /// # Errors
+    /// The first mistake, with its line.
+    pub fn parse(text: &str, folder: &Path) -> Result<Scenario> {
+        let mut document = Document::parse(text)?;
+        let namespace = document.take("namespace", |value| Ok(from_value::<String>(value)?))?;
+        let namespace = namespace.unwrap_or("default".into());
+        let setup = document.take_list("setup", |value| step(value, folder, &namespace))?;
+        let steps = document.take_list("steps", |value| step(value, folder, &namespace))?;
+
+        let last = steps.last().context("`steps` needs at least one step, such as `- apply: sample.yaml`")?;
+        let place = document.place("steps", Some(steps.len() - 1));
+        ensure!(last.settles, "{place}: the final state is always compared; remove `settle: false`");
+        Ok(Scenario {
+            folder: folder.into(),
+            nodes: document.take("nodes", nodes)?.unwrap_or(DEFAULT_NODES),
+            kubernetes_version: document.take("kubernetesVersion", version)?,
+            controllers: document.take("controllers", |value| Ok(from_value(value)?))?,
+            operator: document.take("operator", operator)?.unwrap_or_default(),
+            ignore: document.take_list("ignore", |value| Ok(from_value(value)?))?,
+            namespace,
+            setup,
+            steps,
+        })
+    }
+}
+
+impl Document {
+    fn parse(text: &str) -> Result<Document> {
+        let converted = yaml::to_json(text.as_bytes())?;
+        ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join("; "));
+        let Value::Object(fields) = converted.value else { bail!("a scenario is a map with the key `steps`") };
+        let events = yaml::events(text.as_bytes()).map_while(Result::ok);
+        let documents = events.filter(|event| matches!(event.data, yaml::EventData::DocumentStart { .. })).count();
+        ensure!(documents == 1, "a scenario is one YAML document; put manifests below `apply`");
+
+        let document = Document { fields, tree: yaml::parse(text, yaml::MAX_DEPTH)? };
+        if let Some(key) = document.fields.keys().find(|key| !KEYS.contains(&key.as_str())) {
+            bail!("{}: unknown key; use {}", document.place(key, None), KEYS.join(", "));
+        }
+        Ok(document)
+    }
+
+    /// Names a key, or an item of its list.
+    fn place(&self, key: &str, index: Option<usize>) -> String {
+        let pairs = if let YamlValue::Map(pairs) = &self.tree.value { &pairs[..] } else { &[] };
+        let is_key = |node: &YamlNode| matches!(&node.value, YamlValue::Scalar(scalar) if scalar.text == key);
+        let Some((name, content)) = pairs.iter().find(|(name, _)| is_key(name)) else { return key.into() };
+
+        let items = if let YamlValue::List(items) = &content.value { &items[..] } else { &[] };
+        let line = index.and_then(|index| items.get(index)).unwrap_or(name).line;
+        format!("line {line}: {key}")
+    }
+
+    fn take<T>(&mut self, key: &str, read: impl Fn(Value) -> Result<T>) -> Result<Option<T>> {
+        let value = self.fields.remove(key).filter(|value| !value.is_null());
+        value.map(read).transpose().with_context(|| self.place(key, None))
+    }
+
+    fn take_list<T>(&mut self, key: &str, read: impl Fn(Value) -> Result<T>) -> Result<Vec<T>> {
+        let items: Vec<Value> = self.take(key, |value| Ok(from_value(value)?))?.unwrap_or_default();
+        (0..).zip(items).map(|(index, item)| read(item).with_context(|| self.place(key, Some(index)))).collect()
+    }
+}
+
+fn nodes(value: Value) -> Result<u32> {
+    let nodes = from_value(value).ok().filter(|nodes| *nodes <= MAX_NODES);
+    nodes.with_context(|| format!("must be a number from 0 to {MAX_NODES}"))
+}
+
+fn version(value: Value) -> Result<String> {
+    let text = value.as_str().context("must be in quotes, such as \"1.35\"")?;
+    text.parse::<KubernetesVersion>()?;
+    Ok(text.into())
+}
+
+fn operator(value: Value) -> Result<OperatorSettings> {
+    let settings: OperatorSettings = from_value(value)?;
+    ensure!(settings.pod.is_some() || settings.container.is_none(), "`container` needs `pod`");
+    Ok(settings)
+}
+
+fn step(value: Value, folder: &Path, namespace: &str) -> Result<Step> {
+    let fields: StepFields = from_value(value)?;
+    let action = match (fields.apply, fields.patch, fields.delete, fields.wait, fields.run) {
+        (Some(value), None, None, None, None) => Action::Apply(manifests(value, folder).context("apply")?),
+        (None, Some(fields), None, None, None) => Action::Patch(patch(fields)?),
+        (None, None, Some(value), None, None) => Action::Delete(from_value(long_form(value)).context("delete")?),
+        (None, None, None, Some(value), None) => Action::Wait(wait(value).context("wait")?),
+        (None, None, None, None, Some(command)) => Action::Run(command),
+        _ => bail!("a step needs exactly one of apply, patch, delete, wait and run"),
+    };
+
+    let timeout = fields.timeout.as_deref().map(GoDuration::parse).transpose().context("timeout")?;
+    let timeout = timeout.map_or(DEFAULT_TIMEOUT, GoDuration::std);
+    ensure!(!timeout.is_zero(), "timeout must be greater than zero");
+    let namespace = fields.namespace.unwrap_or(namespace.into());
+    Ok(Step { name: fields.name, namespace, settles: fields.settle.unwrap_or(true), timeout, action })
+}
+
+fn long_form(value: Value) -> Value {
+    if value.is_string() { json!({"object": value}) } else { value }
+}
+
+fn manifests(value: Value, folder: &Path) -> Result<Vec<Manifests>> {
+    let items = if let Value::Array(items) = value { items } else { vec![value] };
+    ensure!(!items.is_empty(), "name a file, a folder or an object");
+    let read = |item: Value| {
+        if let Some(path) = item.as_str().map(|path| folder.join(path)) {
+            ensure!(path.exists(), "{} does not exist; paths are relative to the scenario", path.display());
+            return Ok(Manifests::Path(path));
+        }
+        let object = PartialObjectMetadata::of(&item);
+        let is_complete = ![object.api_version(), object.kind(), object.metadata().name()].contains(&"");
+        ensure!(is_complete, "an object needs apiVersion, kind and metadata.name");
+        Ok(Manifests::Inline(item))
+    };
+    items.into_iter().map(read).collect()
+}
+
+fn patch(fields: PatchFields) -> Result<Patch> {
+    let (kind, body) = match (fields.merge, fields.json, fields.strategic) {
+        (Some(body), None, None) => (PatchKind::Merge, body),
+        (None, Some(body), None) => (PatchKind::Json, body),
+        (None, None, Some(body)) => (PatchKind::Strategic, body),
+        _ => bail!("a patch needs exactly one of merge, json and strategic"),
+    };
+    Ok(Patch { object: fields.object, subresource: fields.subresource, kind, body })
+}
+
+fn wait(value: Value) -> Result<Wait> {
+    let wait: Wait = from_value(long_form(value))?;
+    let expects_content = wait.condition.is_some() || wait.fields.is_some();
+    ensure!(!(wait.absent && expects_content), "`absent` excludes `condition` and `fields`");
+    Ok(wait)
+}

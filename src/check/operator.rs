@@ -1,0 +1,106 @@
+//! The operator of a run: a command with a user of its own, or in the place of a pod.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use async_trait::async_trait;
+use kelson_bugfinder::check::{Fork, Operator};
+use kelson_bugfinder::faults::Clients;
+use kelson_bugfinder::scenario::{OperatorSettings, Scenario};
+use rustix::process::{Pid, Signal, kill_process_group};
+use tokio::process::{Child, Command};
+
+use super::cluster::{ADMIN, Cluster, OPERATOR};
+use super::pod::OperatorPod;
+use super::processes::{self, Output};
+use crate::run::family::Family;
+
+/// Variable that marks the operator's processes, also outside of its process group.
+const MARKER: &str = "KELSON_CHECK_OPERATOR";
+
+pub(super) struct OperatorProcess<'a> {
+    /// The program and its arguments.
+    words: &'a [String],
+    settings: &'a OperatorSettings,
+    namespace: &'a str,
+    folder: &'a Path,
+    kubeconfig: PathBuf,
+    pod: Option<OperatorPod>,
+    /// With the ID of its process group.
+    child: Option<(Child, u32)>,
+    output: Output,
+}
+
+impl<'a> OperatorProcess<'a> {
+    pub async fn new(cluster: &'a Cluster, scenario: &'a Scenario, words: &'a [String]) -> Result<OperatorProcess<'a>> {
+        let settings = &scenario.operator;
+        let namespace = settings.namespace.as_ref().unwrap_or(&scenario.namespace);
+        let pod = match &settings.pod {
+            Some(name) => Some(OperatorPod::read(cluster.admin(), namespace, name, settings.container.as_deref()).await?),
+            None => None,
+        };
+
+        let kubeconfig = cluster.write_kubeconfig(if pod.is_some() { ADMIN } else { OPERATOR }, namespace)?;
+        let output = Output::default();
+        Ok(OperatorProcess { words, settings, namespace, folder: &cluster.folder, kubeconfig, pod, child: None, output })
+    }
+
+    fn command(&self) -> Command {
+        let OperatorSettings { pod, container, env, .. } = self.settings;
+        let Some(pod) = pod else {
+            let mut command = Command::new(&self.words[0]);
+            command.args(&self.words[1..]).envs(env);
+            return command;
+        };
+
+        let mut command = processes::this_program();
+        command.args(["run", pod, "--temp-dir"]).arg(self.folder).envs(env);
+        command.args(env.keys().map(|name| format!("--keep-env={name}")));
+        command.args(container.iter().map(|name| format!("--container={name}"))).arg("--").args(self.words);
+        command
+    }
+}
+
+#[async_trait(?Send)]
+impl Operator for OperatorProcess<'_> {
+    fn clients(&self) -> Clients {
+        self.pod.as_ref().map_or(Clients::user(OPERATOR), |pod| Clients::service_account(self.namespace, &pod.account))
+    }
+
+    fn start(&mut self) -> Result<()> {
+        let mut command = self.command();
+        processes::set_environment(command.env(MARKER, self.folder), self.folder, &self.kubeconfig);
+        let child = self.output.spawn(command).context("--operator")?;
+        self.child = child.id().map(|group| (child, group));
+        Ok(())
+    }
+
+    async fn kill(&mut self) {
+        let Some((mut child, group)) = self.child.take() else { return };
+        if let Some(group) = Pid::from_raw(group.cast_signed()) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+        Family::marked(MARKER, self.folder).kill();
+        let _ = child.wait().await;
+        self.output.drain().await;
+    }
+
+    fn exit_status(&mut self) -> Option<String> {
+        Some(self.child.as_mut()?.0.try_wait().ok()??.to_string())
+    }
+
+    fn is_runnable(&self) -> bool {
+        self.child.as_ref().is_some_and(|(_, group)| processes::is_group_runnable(*group))
+    }
+
+    async fn is_ready(&self) -> bool {
+        match self.pod.as_ref().and_then(|pod| pod.probe.as_ref()) {
+            Some(probe) => probe.succeeds().await,
+            None => true,
+        }
+    }
+
+    fn log(&self) -> String {
+        self.output.text()
+    }
+}

@@ -31,7 +31,7 @@ pub enum FaultKind {
     StaleRestart,
     /// The write fails with 429.
     Throttle,
-    /// Another candidate takes the leader's lease.
+    /// The leader cannot renew its lease.
     LoseLease,
 }
 
@@ -97,7 +97,13 @@ impl Injection {
     /// The injector's rule. A fault with a step has none, because the run causes it.
     pub(super) fn rule(&self) -> Result<Option<Rule>> {
         let (Some(point), None) = (&self.write, self.step) else { return Ok(None) };
-        let resource = point.pattern.resource.split('/').next().unwrap_or_default();
+        let full = &point.pattern.resource;
+let (resource, subresource) = full.split_at(full.find('/').unwrap_or(full.len()));
+// In a rule, a resource without a group is that of any group.
+let resource = if resource.contains('.') { resource.into() } else { format!("{resource}.core") };
+let mut point = point.clone();
+point.pattern.resource = format!("{resource}{subresource}");
+
         // The run releases the watches long before the hour is over.
         let fault = match self.kind {
             FaultKind::StaleCache => format!("hold-watch of={resource} by=1h"),

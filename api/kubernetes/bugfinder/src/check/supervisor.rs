@@ -246,21 +246,18 @@ match self.faults[at].kind {
         }
         let faults = self.faults.iter().enumerate();
         for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number) && fault.write.is_none()) {
-            self.fired[at] = true;
             let of = "*".into();
             let by = Duration::from_secs(3600);
-            match fault.kind {
-                FaultKind::StaleCache => self.hold(Fault::HoldWatch { of, by }, "the operator's watches fall behind"),
+            self.fired[at] = match fault.kind { FaultKind::StaleCache => self.hold(Fault::HoldWatch { of, by }, "the operator's watches fall behind"),
                 FaultKind::ExpiredWatch => self.hold(Fault::ExpireWatch { of, by }, "the operator's watches stall, and will expire"),
-                _ => self.kill("the operator is killed, and stays down during the next step").await,
-            }
+                _ => { self.kill("the operator is killed, and stays down during the next step").await; true } };
         }
     }
 
-    fn hold(&mut self, fault: Fault, text: &str) {
-        self.fork.injector().disturb_watches(fault);
+    /// Returns whether a watch was open.
+fn hold(&mut self, fault: Fault, text: &str) -> bool {
         self.held_since = Some(self.now);
-        self.record(EntryKind::Fault, text);
+        self.record(EntryKind::Fault, text); self.fork.injector().disturb_watches(fault) > 0
     }
 
     /// Causes a stale restart if one is due after this step, and returns whether it was.

@@ -1,0 +1,82 @@
+use std::path::Path;
+
+use proptest::prelude::*;
+use serde_json::json;
+
+use super::Scenario;
+use super::actions::check_object;
+
+const FULL: &str = "namespace: shop
+steps:
+- apply: {apiVersion: v1, kind: ConfigMap, metadata: {name: a}}
+- wait: {object: cm/a, condition: Ready}
+  timeout: 5s
+- {delete: cm/a, settle: false, namespace: other}
+- patch: {object: deploy.apps/b, json: []}
+- {run: 'true', name: last}
+";
+
+fn parse(text: &str) -> anyhow::Result<Scenario> {
+    Scenario::parse(text, Path::new("/nowhere"))
+}
+
+#[test]
+fn states_are_compared_after_steps_that_settle_and_precede_no_wait() {
+    let scenario = parse(FULL).unwrap();
+    let compared = (0..=5).filter(|step| scenario.has_checkpoint(*step)).map(|step| scenario.label(step));
+    let expected = ["start of the operator", "step 2: wait for cm/a", "step 4: patch deploy.apps/b", "step 5: last"];
+    assert_eq!(Vec::from_iter(compared), expected);
+    assert_eq!([1, 5].map(|step| scenario.next_action(step)), [Some(3), None]);
+    assert_eq!([1, 2].map(|at| &scenario.steps[at].namespace), ["shop", "other"]);
+}
+
+#[test]
+fn a_mistake_is_named_with_its_line() {
+    for (added, expected) in [
+        ("node: 1", "line 3: node: unknown key; use nodes,"),
+        ("nodes: -1", "line 3: nodes: must be a number"),
+        ("kubernetesVersion: 1.35", "line 3: kubernetesVersion: must be in quotes"),
+        ("operator: {container: a}", "line 3: operator: `container` needs `pod`"),
+        ("ignore:\n- {knid: Pod}", "line 4: ignore: unknown field `knid`"),
+        ("- aply: a", "line 3: steps: unknown field `aply`"),
+        ("- apply: a.yaml", "line 3: steps: apply: /nowhere/a.yaml does not exist"),
+        ("- apply: {kind: Pod}", "needs apiVersion, kind and metadata.name"),
+        ("- {run: a, delete: a/b}", "exactly one of apply"),
+        ("- delete: web", "must be KIND/NAME"),
+        ("- patch: {object: a/b}", "exactly one of merge"),
+        ("- wait: {object: a/b, absent: true, condition: Ready}", "`absent` excludes"),
+        ("- {run: a, timeout: 0s}", "greater than zero"),
+        ("- {run: a, settle: false}", "line 3: steps: the final state"),
+        ("steps: []", "already set"),
+        ("---\nkind: Pod", "one YAML document"),
+    ] {
+        let error = format!("{:#}", parse(&format!("steps:\n- run: a\n{added}")).unwrap_err());
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_wait_needs_its_fields_and_a_condition_of_the_current_generation() {
+    let conditions = json!([{"type": "Ready", "status": "True"}, {"type": "Old", "status": "True", "observedGeneration": 1}]);
+    let object = json!({"metadata": {"generation": 2}, "status": {"size": 3, "conditions": conditions}});
+    for (mut wait, is_met) in [
+        (json!({}), true),
+        (json!({"absent": true}), false),
+        (json!({"condition": "ready"}), true),
+        (json!({"condition": "Ready=False"}), false),
+        (json!({"condition": "Old"}), false),
+        (json!({"fields": {"status": {"size": 3, "failed": 0, "conditions": [{"type": "Old"}]}}}), true),
+        (json!({"fields": {"status": {"size": 0}}}), false),
+        (json!({"fields": {"status": {"conditions": []}}}), false),
+    ] {
+        wait["object"] = "a/b".into();
+        assert_eq!(check_object(&serde_json::from_value(wait.clone()).unwrap(), &object).is_ok(), is_met, "{wait}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn a_damaged_scenario_causes_no_panic(at in 0..FULL.len(), cut in 0..20_usize, added in "[-:{}\\[\\]&*a1é \n]{0,6}") {
+        let _ = parse(&[&FULL[..at], &added, FULL.get(at + cut..).unwrap_or_default()].concat());
+    }
+}

@@ -1,2 +1,5 @@
 //! A bug finder for unmodified operators: seeded faults of the API server, crash points, and the comparison of runs.
 pub mod time;
+
+pub mod oracle;
+pub mod report;

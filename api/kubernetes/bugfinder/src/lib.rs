@@ -3,3 +3,5 @@ pub mod time;
 
 pub mod oracle;
 pub mod report;
+
+pub mod faults;

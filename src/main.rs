@@ -120,8 +120,8 @@ fn main() -> ExitCode {
         }
         Command::Migrate(options) if options.follow => options.run_member(&program),
         Command::Check(options) => Ok(check::main(options, &cli.log)),
-Command::CheckRun { folder } => check::worker::main(folder.as_deref(), &cli.log),
-Command::Run(options) => run::main(options, &cli.log),
+        Command::CheckRun { folder } => check::worker::main(folder.as_deref(), &cli.log),
+        Command::Run(options) => run::main(options, &cli.log),
         _ => server::config_file::apply(&matches)
             .and_then(|configured| start(configured.unwrap_or(cli)))
             .map(|()| ExitCode::SUCCESS),

@@ -68,10 +68,18 @@ impl Cluster {
         let wanted = scenario.kubernetes_version.as_deref().map(str::parse).transpose()?;
         let version = KubernetesVersion::of_cluster(&*store, wanted).await?;
         let gates = FeatureGates::new(version.minor, &[].into())?;
-        let config = kelson_kube::Config { version: version.numbers(), features: gates, ..components::gateway_config(&certificates, address)? };
+        let config = kelson_kube::Config {
+            version: version.numbers(),
+            features: gates,
+            ..components::gateway_config(&certificates, address)?
+        };
         let injector = Injector::new();
-        let gateway = Gateway::start_with(store.clone(), config, Some(injector.interceptor())).await.context("API server")?;
-        tasks.start("API server", gateway.clone().serve(listener, certificates.server_tls(address.ip())?, tasks.token()));
+        let gateway =
+            Gateway::start_with(store.clone(), config, Some(injector.interceptor())).await.context("API server")?;
+        tasks.start(
+            "API server",
+            gateway.clone().serve(listener, certificates.server_tls(address.ip())?, tasks.token()),
+        );
 
         let transport = gateway.transport(User::new(ADMIN, &["system:masters", "system:authenticated"]));
         let cluster = Cluster {
@@ -111,18 +119,28 @@ impl Cluster {
         Ok(())
     }
 
-    async fn start_nodes(&self, count: u32, version: KubernetesVersion, gates: FeatureGates, tasks: &mut Tasks) -> Result<()> {
+    async fn start_nodes(
+        &self,
+        count: u32,
+        version: KubernetesVersion,
+        gates: FeatureGates,
+        tasks: &mut Tasks,
+    ) -> Result<()> {
         let mut config = components::nodesim_config(count, ANY_PORT, &self.certificates)?;
         // Each phase of a pod must be much shorter than a quiet period.
         config.timings.pull = (10, 10);
         config.timings.report = 100;
         let (simulator, nodes) = Simulator::new(self.client(SIMULATED_NODES, "kubelet"), config).await?;
-        let simulator = simulator.with_gates(standalone::kubelet_gates(gates)).with_kubelet_version(&version.to_string());
+        let simulator =
+            simulator.with_gates(standalone::kubelet_gates(gates)).with_kubelet_version(&version.to_string());
         components::start_simulator(tasks, "nodesim", simulator);
 
         let began = Instant::now();
         while nodes.progress().ready < count as usize {
-            ensure!(began.elapsed() < NODES_TIMEOUT, "the nodes do not become ready; does a policy of the setup refuse them?");
+            ensure!(
+                began.elapsed() < NODES_TIMEOUT,
+                "the nodes do not become ready; does a policy of the setup refuse them?"
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
@@ -135,7 +153,8 @@ impl Cluster {
 
         let file = self.folder.join(format!("{user}.{namespace}.kubeconfig"));
         if !file.exists() {
-            std::fs::write(&file, config.json().to_string()).with_context(|| format!("cannot write {}", file.display()))?;
+            std::fs::write(&file, config.json().to_string())
+                .with_context(|| format!("cannot write {}", file.display()))?;
         }
         Ok(file)
     }
@@ -164,7 +183,9 @@ impl Fork for Cluster {
         for source in sources {
             match source {
                 Manifests::Path(path) => manifests.extend(manifest::read(path)?),
-                Manifests::Inline(object) => manifests.push(Manifest { file: "scenario".into(), object: object.clone() }),
+                Manifests::Inline(object) => {
+                    manifests.push(Manifest { file: "scenario".into(), object: object.clone() })
+                }
             }
         }
         // The API server drops the namespace of a kind that has none.

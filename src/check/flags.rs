@@ -81,7 +81,8 @@ fn fault_kind() -> impl TypedValueParser<Value = FaultKind> {
 
 impl CheckOptions {
     pub(super) fn operator_words(&self) -> Result<Vec<String>> {
-        let words = shell_words::split(&self.operator, Operators::Refused).context("--operator (a script needs `sh -c '...'`)")?;
+        let words = shell_words::split(&self.operator, Operators::Refused)
+            .context("--operator (a script needs `sh -c '...'`)")?;
         ensure!(!words.is_empty(), "--operator must name a program");
         Ok(words)
     }
@@ -110,7 +111,12 @@ impl CheckOptions {
     /// This command with the flags on which a finding can depend.
     fn command_line(&self) -> String {
         let program = PathBuf::from(std::env::args_os().next().unwrap_or("kelson".into()));
-        let mut line = format!("{} check --operator {} --scenario {}", quote_path(&program), quote(&self.operator), quote_path(&self.scenario));
+        let mut line = format!(
+            "{} check --operator {} --scenario {}",
+            quote_path(&program),
+            quote(&self.operator),
+            quote_path(&self.scenario)
+        );
         let flags = [
             ("jobs", self.jobs.unwrap_or(0).to_string(), "0"),
             ("clean-runs", self.clean_runs.to_string(), CLEAN_RUNS),

@@ -18,7 +18,8 @@ pub(super) struct CheckFolder {
 
 impl CheckFolder {
     pub fn create() -> Result<CheckFolder> {
-        let created = tempfile::Builder::new().prefix("kelson-check-").permissions(PermissionsExt::from_mode(0o700)).tempdir();
+        let created =
+            tempfile::Builder::new().prefix("kelson-check-").permissions(PermissionsExt::from_mode(0o700)).tempdir();
         let folder = created.context("cannot create a temporary folder; set TMPDIR")?;
         let mut command = Command::new("sh");
         command.args(["-c", CLEANER]).arg(folder.path()).stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);

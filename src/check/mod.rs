@@ -38,7 +38,8 @@ pub fn main(options: &CheckOptions, log: &str) -> ExitCode {
     let checked = || {
         log_filter::parse(log)?;
         let folder = CheckFolder::create()?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
         runtime::run(runtime, Box::pin(check(options, log, &folder)))
     };
     ExitCode::from(checked().unwrap_or_else(|error| {
@@ -51,12 +52,20 @@ async fn check(options: &CheckOptions, log: &str, folder: &CheckFolder) -> Resul
     let stop = shutdown::token()?;
     let (text, scenario) = read_scenario(&options.scenario).with_context(|| options.scenario.display().to_string())?;
     let is_isolated = !options.host_network && runner::can_isolate().await;
-    let job = Job { scenario: text, folder: scenario.folder.clone(), operator: options.operator_words()?, is_isolated, request: None };
+    let job = Job {
+        scenario: text,
+        folder: scenario.folder.clone(),
+        operator: options.operator_words()?,
+        is_isolated,
+        request: None,
+    };
     let search_options = options.search_options(is_isolated)?;
     prepare_files(options)?;
 
     let runner = ProcessRunner::new(folder, job, log);
-    let Some(setup) = stop.run_until_cancelled(progress::during("setup", runner.set_up())).await else { return Ok(INTERRUPTED) };
+    let Some(setup) = stop.run_until_cancelled(progress::during("setup", runner.set_up())).await else {
+        return Ok(INTERRUPTED);
+    };
     setup?;
     eprintln!("running the scenario {} times without faults", search_options.clean_runs);
     let searched = search(&runner, &scenario, &search_options, &stop).await;
@@ -79,9 +88,19 @@ fn read_scenario(file: &Path) -> Result<(String, Scenario)> {
 
     for entry in scenario.controllers.iter().flatten() {
         let is_known = entry == "*" || ControllerName::find(entry.strip_prefix('-').unwrap_or(entry)).is_some();
-        ensure!(is_known, "controllers: {entry:?} is unknown; use the names of kube-controller-manager's --controllers");
+        ensure!(
+            is_known,
+            "controllers: {entry:?} is unknown; use the names of kube-controller-manager's --controllers"
+        );
     }
-    scenario.operator.pod.as_deref().map(Workload::parse).transpose().map_err(anyhow::Error::msg).context("operator: pod")?;
+    scenario
+        .operator
+        .pod
+        .as_deref()
+        .map(Workload::parse)
+        .transpose()
+        .map_err(anyhow::Error::msg)
+        .context("operator: pod")?;
     Ok((text, scenario))
 }
 
@@ -105,7 +124,9 @@ fn publish(options: &CheckOptions, report: &mut Report) -> Result<()> {
 }
 
 fn write_files(options: &CheckOptions, report: &mut Report) -> Result<()> {
-    let write = |file: &Path, text: &str| std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()));
+    let write = |file: &Path, text: &str| {
+        std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+    };
     if let Some(folder) = &options.log_dir {
         for (number, failure) in (1..).zip(&mut report.failures) {
             write(failure.log_file.insert(folder.join(format!("failure-{number}.log"))), &failure.log)?;
@@ -120,6 +141,9 @@ fn exit_code(report: &Report) -> Result<u8> {
         return Ok(FOUND);
     }
     ensure!(report.runs.iter().all(|run| run.error.is_none()), "some runs could not be carried out; try fewer --jobs");
-    ensure!(report.runs.iter().any(|run| run.injected), "no fault took effect, so nothing was checked; choose other faults");
+    ensure!(
+        report.runs.iter().any(|run| run.injected),
+        "no fault took effect, so nothing was checked; choose other faults"
+    );
     Ok(0)
 }

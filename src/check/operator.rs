@@ -36,13 +36,24 @@ impl<'a> OperatorProcess<'a> {
         let settings = &scenario.operator;
         let namespace = settings.namespace.as_ref().unwrap_or(&scenario.namespace);
         let pod = match &settings.pod {
-            Some(name) => Some(OperatorPod::read(cluster.admin(), namespace, name, settings.container.as_deref()).await?),
+            Some(name) => {
+                Some(OperatorPod::read(cluster.admin(), namespace, name, settings.container.as_deref()).await?)
+            }
             None => None,
         };
 
         let kubeconfig = cluster.write_kubeconfig(if pod.is_some() { ADMIN } else { OPERATOR }, namespace)?;
         let output = Output::default();
-        Ok(OperatorProcess { words, settings, namespace, folder: &cluster.folder, kubeconfig, pod, child: None, output })
+        Ok(OperatorProcess {
+            words,
+            settings,
+            namespace,
+            folder: &cluster.folder,
+            kubeconfig,
+            pod,
+            child: None,
+            output,
+        })
     }
 
     fn command(&self) -> Command {

@@ -27,9 +27,15 @@ pub(super) struct Probe {
 }
 
 impl OperatorPod {
-    pub async fn read(client: &Client, namespace: &str, workload: &str, container: Option<&str>) -> Result<OperatorPod> {
+    pub async fn read(
+        client: &Client,
+        namespace: &str,
+        workload: &str,
+        container: Option<&str>,
+    ) -> Result<OperatorPod> {
         let template = Workload::parse(workload).map_err(anyhow::Error::msg)?.template(client, namespace).await;
-        let pod = template.with_context(|| format!("operator: `setup` must create {workload} in the namespace {namespace}"))?;
+        let pod = template
+            .with_context(|| format!("operator: `setup` must create {workload} in the namespace {namespace}"))?;
         let account = Some(pod.spec().service_account_name()).filter(|name| !name.is_empty()).unwrap_or("default");
         Ok(OperatorPod { account: account.into(), probe: Probe::of(find_container(&pod, container)?) })
     }

@@ -57,7 +57,8 @@ impl Output {
         command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0).kill_on_drop(true);
         // SAFETY: the closure makes one system call, and neither allocates nor locks.
         unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
-        let child = command.spawn().with_context(|| format!("cannot start {}", command.as_std().get_program().display()))?;
+        let child =
+            command.spawn().with_context(|| format!("cannot start {}", command.as_std().get_program().display()))?;
 
         let mut reader = Receiver::from_owned_fd(reader.into())?;
         let bytes = self.bytes.clone();

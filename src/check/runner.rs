@@ -40,7 +40,14 @@ pub(super) async fn can_isolate() -> bool {
 
 impl<'a> ProcessRunner<'a> {
     pub fn new(folder: &'a CheckFolder, job: Job, log: &'a str) -> ProcessRunner<'a> {
-        ProcessRunner { folder, job, log, started: Cell::new(0), shown_failures: Cell::new(0), progress: RefCell::new(None) }
+        ProcessRunner {
+            folder,
+            job,
+            log,
+            started: Cell::new(0),
+            shown_failures: Cell::new(0),
+            progress: RefCell::new(None),
+        }
     }
 
     /// The setup has the machine's network, from which its commands may fetch charts.
@@ -63,7 +70,8 @@ impl<'a> ProcessRunner<'a> {
         // In a process group of its own, the worker outlives a signal to this one's, and can clean up.
         let mut command = this_program();
         command.args([WORKER, "--log", self.log]).arg(&folder).process_group(0);
-        let mut child = command.stdin(Stdio::piped()).stdout(self.folder.hold()?).spawn().context("cannot start a run")?;
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(self.folder.hold()?).spawn().context("cannot start a run")?;
         let _input = child.stdin.take();
         let status = child.wait().await?;
         if !status.success() {
@@ -88,7 +96,11 @@ impl Runner for ProcessRunner<'_> {
         let mut progress = self.progress.borrow_mut();
         let progress = progress.get_or_insert_with(|| {
             let runs = report.planned_runs as u64;
-            eprintln!("the operator makes {}: {} with faults", count(report.writes as u64, "write"), count(runs, "run"));
+            eprintln!(
+                "the operator makes {}: {} with faults",
+                count(report.writes as u64, "write"),
+                count(runs, "run")
+            );
             Progress::new("runs", runs)
         });
 

@@ -14,8 +14,8 @@ pub(super) const MARKER: &str = "KELSON_RUN";
 pub struct Family {
     /// The marker with its value, as in an environment.
     marker: Vec<u8>,
-/// Whether all descendants of this process belong to it.
-has_descendants: bool,
+    /// Whether all descendants of this process belong to it.
+    has_descendants: bool,
 }
 
 impl Family {

@@ -68,7 +68,7 @@ pub fn main(options: &RunOptions, log: &str) -> Result<ExitCode> {
         .with_ansi(false)
         .init();
     let parent = options.temp_dir.clone().unwrap_or_else(std::env::temp_dir);
-let folder = if options.no_mounts { PodFolder::plain(&parent)? } else { PodFolder::private(&parent)? };
+    let folder = if options.no_mounts { PodFolder::plain(&parent)? } else { PodFolder::private(&parent)? };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
     runtime::run(runtime, Box::pin(play(options, &folder)))
 }

@@ -33,8 +33,10 @@ pub(super) struct PodFolder {
 
 impl PodFolder {
     pub fn plain(parent: &Path) -> Result<PodFolder> {
-        let created =
-            tempfile::Builder::new().prefix("kelson-run-").permissions(PermissionsExt::from_mode(0o700)).tempdir_in(parent);
+        let created = tempfile::Builder::new()
+            .prefix("kelson-run-")
+            .permissions(PermissionsExt::from_mode(0o700))
+            .tempdir_in(parent);
         let path = created.context("cannot create a temporary folder; set TMPDIR")?.keep();
         Ok(PodFolder { path: path.canonicalize()?, is_private: false })
     }

@@ -111,7 +111,7 @@ impl<'a> Target<'a> {
         for pod in pods.into_iter().filter(is_active) {
             let name = pod.metadata().name().to_owned();
             let container = find_container(&pod, self.container)?.name();
-let attached = PodConnection::attach(&*self.transport, self.namespace, &name, container).await;
+            let attached = PodConnection::attach(&*self.transport, self.namespace, &name, container).await;
             let why = match attached {
                 Ok(mut connection) => loop {
                     match connection.setup.next().await {
@@ -167,7 +167,9 @@ pub fn find_container<'p>(pod: &'p Pod, name: Option<&str>) -> Result<&'p Contai
     let default = pod.metadata().annotations().get("kubectl.kubernetes.io/default-container");
 
     let found = name.map_or(default.and_then(find).or(all().next()), find);
-    found.with_context(|| format!("--container must be one of: {}", Vec::from_iter(all().map(Container::name)).join(", ")))
+    found.with_context(|| {
+        format!("--container must be one of: {}", Vec::from_iter(all().map(Container::name)).join(", "))
+    })
 }
 
 fn is_owned(metadata: &ObjectMeta, uid: &str) -> bool {

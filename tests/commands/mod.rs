@@ -1,6 +1,7 @@
 //! The commands as a new user meets them: named clusters, envtest with controllers, tutorials and packages.
 
 mod action;
+mod check;
 mod cluster_file;
 mod clusters;
 mod dev;

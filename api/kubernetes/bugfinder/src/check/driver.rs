@@ -55,7 +55,12 @@ struct Driver<'a> {
 ///
 /// # Errors
 /// If the operator does not start, the cluster fails, or it refuses a step of one of the first clean runs.
-pub async fn execute(fork: &dyn Fork, operator: &mut dyn Operator, scenario: &Scenario, request: &RunRequest) -> Result<RunOutcome> {
+pub async fn execute(
+    fork: &dyn Fork,
+    operator: &mut dyn Operator,
+    scenario: &Scenario,
+    request: &RunRequest,
+) -> Result<RunOutcome> {
     let objects = ObjectClient::new(fork.admin().clone());
     let mut driver = Driver {
         recorder: Recorder::start(fork.store(), &scenario.ignore).await?,
@@ -150,7 +155,9 @@ impl<'a> Driver<'a> {
     async fn await_start(&mut self) -> Result<Performed> {
         while !self.supervisor.is_up() && !self.skips() {
             self.tick().await?;
-            let late = self.is_overdue().then(|| "the operator does not call the API server of $KUBECONFIG, or is not ready".into());
+            let late = self
+                .is_overdue()
+                .then(|| "the operator does not call the API server of $KUBECONFIG, or is not ready".into());
             if let Some(why) = self.supervisor.crash_loop.clone().or(late) {
                 return self.fail_start(why).map(Performed::Failed);
             }

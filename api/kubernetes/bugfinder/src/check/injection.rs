@@ -80,7 +80,8 @@ impl FromStr for FaultKind {
 
     fn from_str(text: &str) -> Result<FaultKind> {
         let kinds = || FaultKind::ALL.iter().copied();
-        let unknown = || format!("unknown fault {text:?}; use {}", Vec::from_iter(kinds().map(FaultKind::name)).join(", "));
+        let unknown =
+            || format!("unknown fault {text:?}; use {}", Vec::from_iter(kinds().map(FaultKind::name)).join(", "));
         kinds().find(|kind| kind.name() == text).with_context(unknown)
     }
 }
@@ -98,11 +99,11 @@ impl Injection {
     pub(super) fn rule(&self) -> Result<Option<Rule>> {
         let (Some(point), None) = (&self.write, self.step) else { return Ok(None) };
         let full = &point.pattern.resource;
-let (resource, subresource) = full.split_at(full.find('/').unwrap_or(full.len()));
-// In a rule, a resource without a group is that of any group.
-let resource = if resource.contains('.') { resource.into() } else { format!("{resource}.core") };
-let mut point = point.clone();
-point.pattern.resource = format!("{resource}{subresource}");
+        let (resource, subresource) = full.split_at(full.find('/').unwrap_or(full.len()));
+        // In a rule, a resource without a group is that of any group.
+        let resource = if resource.contains('.') { resource.into() } else { format!("{resource}.core") };
+        let mut point = point.clone();
+        point.pattern.resource = format!("{resource}{subresource}");
 
         // The run releases the watches long before the hour is over.
         let fault = match self.kind {
@@ -131,7 +132,8 @@ impl FromStr for Injection {
         let mut words = text.split_whitespace();
         let kind: FaultKind = words.next().unwrap_or_default().parse()?;
         let pairs = Vec::from_iter(words.map(|word| word.split_once('=').unwrap_or((word, ""))));
-        let number = |text: &str| text.parse().ok().filter(|number| *number > 0).context("steps and writes count from 1");
+        let number =
+            |text: &str| text.parse().ok().filter(|number| *number > 0).context("steps and writes count from 1");
 
         let (step, rest) = match &pairs[..] {
             [("step", step), rest @ ..] => (Some(number(step)?), rest),
@@ -140,7 +142,12 @@ impl FromStr for Injection {
         let write = match *rest {
             [] => None,
             [("verb", verb), ("resource", resource), (key @ ("name" | "generate-name"), name), ("write", nth)] => {
-                let pattern = Write { verb: verb.into(), resource: resource.into(), name: name.into(), is_generated: key != "name" };
+                let pattern = Write {
+                    verb: verb.into(),
+                    resource: resource.into(),
+                    name: name.into(),
+                    is_generated: key != "name",
+                };
                 Some(WritePoint { pattern, occurrence: number(nth)? })
             }
             _ => bail!("expected `step=N` or `{WRITE}` after the fault, in this order"),
@@ -149,7 +156,9 @@ impl FromStr for Injection {
         let name = kind.name();
         match kind {
             FaultKind::StaleRestart => ensure!(step.is_some() && write.is_some(), "expected `{name} step=N {WRITE}`"),
-            _ if kind.fits_step() => ensure!(step.is_some() != write.is_some(), "expected `{name} step=N` or `{name} {WRITE}`"),
+            _ if kind.fits_step() => {
+                ensure!(step.is_some() != write.is_some(), "expected `{name} step=N` or `{name} {WRITE}`")
+            }
             _ => ensure!(step.is_none() && write.is_some(), "expected `{name} {WRITE}`"),
         }
         let injection = Injection { kind, write, step };

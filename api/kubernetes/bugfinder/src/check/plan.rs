@@ -23,7 +23,12 @@ const STALE_RESTARTS: usize = 2;
 pub(super) type Trial = Vec<Injection>;
 
 /// Each applicable fault at each write and step, those first that find most.
-pub(super) fn systematic(scenario: &Scenario, points: &[(WritePoint, SeenWrite)], uses: ApiUse, kinds: &[FaultKind]) -> Vec<Trial> {
+pub(super) fn systematic(
+    scenario: &Scenario,
+    points: &[(WritePoint, SeenWrite)],
+    uses: ApiUse,
+    kinds: &[FaultKind],
+) -> Vec<Trial> {
     let mut ranked: Vec<(usize, Trial)> = Vec::new();
     let mut similar = BTreeMap::new();
     for (at, (point, seen)) in points.iter().enumerate() {

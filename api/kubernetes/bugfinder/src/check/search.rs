@@ -84,11 +84,17 @@ struct Search<'a> {
 ///
 /// # Errors
 /// If the scenario cannot run without faults, or gives nothing to check.
-pub async fn search(runner: &dyn Runner, scenario: &Scenario, options: &SearchOptions, stop: &CancellationToken) -> Result<Report> {
+pub async fn search(
+    runner: &dyn Runner,
+    scenario: &Scenario,
+    options: &SearchOptions,
+    stop: &CancellationToken,
+) -> Result<Report> {
     for step in options.replay.iter().filter_map(|fault| fault.step) {
         ensure!(scenario.step(step).is_some(), "--replay: the scenario has no step {step}");
     }
-    let template = RunRequest { quiet_period: options.quiet_period, patience: options.patience, ..RunRequest::default() };
+    let template =
+        RunRequest { quiet_period: options.quiet_period, patience: options.patience, ..RunRequest::default() };
     let search = Search {
         runner,
         options,
@@ -209,7 +215,8 @@ impl Search<'_> {
                 run.injected = outcome.fired.contains(&true);
                 let signatures = Vec::from_iter(outcome.findings.iter().map(|finding| finding.signature.clone()));
                 self.investigate(trial, outcome).await;
-                run.signatures = signatures.into_iter().filter(|one| self.template.borrow().known.contains(one)).collect();
+                run.signatures =
+                    signatures.into_iter().filter(|one| self.template.borrow().known.contains(one)).collect();
                 run.unconfirmed = run.signatures.is_empty();
             }
         }
@@ -224,7 +231,8 @@ impl Search<'_> {
     async fn first_outcome(&self, trial: &Trial) -> Result<RunOutcome> {
         let is_replay = !self.options.replay.is_empty();
         let attempts = if is_replay { MAX_ATTEMPTS } else { 2 };
-        let is_final = |outcome: &RunOutcome| !outcome.findings.is_empty() || !is_replay && outcome.fired.contains(&true);
+        let is_final =
+            |outcome: &RunOutcome| !outcome.findings.is_empty() || !is_replay && outcome.fired.contains(&true);
         for _ in 1..attempts {
             if let Some(outcome) = self.run(trial, None).await.ok().filter(is_final) {
                 return Ok(outcome);
@@ -271,12 +279,15 @@ impl Search<'_> {
         let ((trial, mut attempts), controls) = join(self.repeat(trial, outcome), controls).await;
 
         self.report.borrow_mut().clean_runs += CONTROL_RUNS;
-        let (passed, failed): (Vec<_>, Vec<_>) = controls.into_iter().flatten().partition(|run| run.findings.is_empty());
+        let (passed, failed): (Vec<_>, Vec<_>) =
+            controls.into_iter().flatten().partition(|run| run.findings.is_empty());
         let has_control = !passed.is_empty();
         let baseline = self.learn(passed);
         for attempt in attempts.iter_mut().filter(|attempt| !attempt.findings.is_empty()) {
-            let lasting = BTreeSet::from_iter(baseline.judge_last(&attempt.observation).into_iter().map(|one| one.signature));
-            let needs_faults = |signature: &str| lasting.contains(signature) && !failed.iter().any(|run| run.has(signature));
+            let lasting =
+                BTreeSet::from_iter(baseline.judge_last(&attempt.observation).into_iter().map(|one| one.signature));
+            let needs_faults =
+                |signature: &str| lasting.contains(signature) && !failed.iter().any(|run| run.has(signature));
             attempt.findings.retain(|finding| has_control && !trial.is_empty() && needs_faults(&finding.signature));
         }
 
@@ -296,7 +307,9 @@ impl Search<'_> {
         let signature = outcome.findings[0].signature.clone();
         let confirmed = RefCell::new(BTreeMap::new());
         let fails = async |smaller: &Trial| {
-            let Some(first) = self.run(smaller, None).await.ok().filter(|run| run.has(&signature)) else { return false };
+            let Some(first) = self.run(smaller, None).await.ok().filter(|run| run.has(&signature)) else {
+                return false;
+            };
             let attempts = self.attempts(smaller, first).await;
             // A fault that makes the failure certain is worth keeping.
             let is_certain = attempts.iter().all(|attempt| attempt.has(&signature));
@@ -328,8 +341,16 @@ impl Search<'_> {
 
     fn failure(&self, trial: &[Injection], outcome: RunOutcome) -> Failure {
         let faults = Vec::from_iter(trial.iter().map(Injection::to_string));
-        let repeat = faults.iter().fold(self.options.command.clone(), |line, fault| line + " --replay " + &quote(fault));
-        Failure { findings: outcome.findings, faults, repeat, timeline: outcome.timeline, log: outcome.log, ..Failure::default() }
+        let repeat =
+            faults.iter().fold(self.options.command.clone(), |line, fault| line + " --replay " + &quote(fault));
+        Failure {
+            findings: outcome.findings,
+            faults,
+            repeat,
+            timeline: outcome.timeline,
+            log: outcome.log,
+            ..Failure::default()
+        }
     }
 }
 

@@ -60,7 +60,9 @@ async fn complete(fork: &dyn Fork, objects: &ObjectClient, step: &Step) -> Resul
     let began = Instant::now();
     loop {
         match timeout(step.timeout, attempt(fork, objects, step)).await.context("raise its `timeout`")? {
-            Err(_) if matches!(step.action, Action::Wait(_)) && began.elapsed() < step.timeout => sleep(RETRY_INTERVAL).await,
+            Err(_) if matches!(step.action, Action::Wait(_)) && began.elapsed() < step.timeout => {
+                sleep(RETRY_INTERVAL).await
+            }
             result => return result,
         }
     }
@@ -73,7 +75,10 @@ async fn settle(fork: &dyn Fork, recorder: &Recorder, limit: Duration) -> Result
         let before = recorder.last_change();
         sleep(RETRY_INTERVAL).await;
         let has_changed = recorder.last_change() != before;
-        ensure!(!has_changed || began.elapsed() < limit, "the cluster does not become quiet; `ignore` what keeps changing");
+        ensure!(
+            !has_changed || began.elapsed() < limit,
+            "the cluster does not become quiet; `ignore` what keeps changing"
+        );
         quiet = if has_changed { 0 } else { quiet + usize::from(!fork.is_runnable() || began.elapsed() > limit) };
     }
     Ok(())

@@ -35,9 +35,13 @@ const MAX_EXITS: u32 = 6;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Until it has made more than these requests, and is ready.
-    Starting { requests: u64 },
+    Starting {
+        requests: u64,
+    },
     Running,
-    BackOff { until: Duration },
+    BackOff {
+        until: Duration,
+    },
     /// Until the cluster is quiet.
     Down,
     /// Until the next step that changes something.
@@ -69,7 +73,11 @@ pub(super) struct Supervisor<'a> {
 
 impl<'a> Supervisor<'a> {
     /// Sets the rules, and starts the operator.
-    pub async fn start(fork: &'a dyn Fork, operator: &'a mut dyn Operator, request: &'a RunRequest) -> Result<Supervisor<'a>> {
+    pub async fn start(
+        fork: &'a dyn Fork,
+        operator: &'a mut dyn Operator,
+        request: &'a RunRequest,
+    ) -> Result<Supervisor<'a>> {
         let rules = request.faults.iter().map(Injection::rule).collect::<Result<Vec<_>>>()?;
         fork.injector().observe(operator.clients());
         fork.injector().set_plan(Plan::new(0, rules.iter().flatten().cloned().collect()));
@@ -125,7 +133,9 @@ impl<'a> Supervisor<'a> {
 
     /// Whether a fault still lasts.
     pub fn is_disturbed(&self) -> bool {
-        self.held_since.is_some() || self.lease_lost_at.is_some() || matches!(self.phase, Phase::Down | Phase::DownUntilNextStep)
+        self.held_since.is_some()
+            || self.lease_lost_at.is_some()
+            || matches!(self.phase, Phase::Down | Phase::DownUntilNextStep)
     }
 
     /// Takes a sample, one [`TICK`] or more after the last. Outages and holds end after the quiet time `recovery`.
@@ -134,7 +144,8 @@ impl<'a> Supervisor<'a> {
         let has_changed = self.last_change.replace(last_change) != Some(last_change);
         let is_waiting = has_changed || !(self.fork.is_runnable() || self.operator.is_runnable());
         self.now += if is_waiting { TICK } else { TICK / BUSY_DIVISOR };
-        let has_new_watch = self.phase == Phase::Running && self.held_since.is_none() && activity.open_watches > self.watches;
+        let has_new_watch =
+            self.phase == Phase::Running && self.held_since.is_none() && activity.open_watches > self.watches;
         if has_new_watch {
             self.watches = activity.open_watches;
         }
@@ -156,9 +167,9 @@ impl<'a> Supervisor<'a> {
             }
             self.restart_quiet_time();
             if matches!(self.faults[at].kind, FaultKind::Crash | FaultKind::Outage) {
- let _ = tokio::time::timeout(CRASH_TIMEOUT, self.fork.injector().crashed()).await;
-}
-match self.faults[at].kind {
+                let _ = tokio::time::timeout(CRASH_TIMEOUT, self.fork.injector().crashed()).await;
+            }
+            match self.faults[at].kind {
                 FaultKind::Crash => {
                     self.kill("the operator is killed").await;
                     self.start_operator().await?;
@@ -196,7 +207,8 @@ match self.faults[at].kind {
 
     async fn recover(&mut self, recovery: Duration) -> Result<()> {
         let is_quiet = self.quiet_time() >= recovery;
-        let is_over = |since: Duration| is_quiet && self.phase == Phase::Running || self.now - since > MAX_HOLD.max(recovery);
+        let is_over =
+            |since: Duration| is_quiet && self.phase == Phase::Running || self.now - since > MAX_HOLD.max(recovery);
         if self.held_since.is_some_and(is_over) {
             self.held_since = None;
             self.fork.injector().release_watches();
@@ -248,16 +260,24 @@ match self.faults[at].kind {
         for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number) && fault.write.is_none()) {
             let of = "*".into();
             let by = Duration::from_secs(3600);
-            self.fired[at] = match fault.kind { FaultKind::StaleCache => self.hold(Fault::HoldWatch { of, by }, "the operator's watches fall behind"),
-                FaultKind::ExpiredWatch => self.hold(Fault::ExpireWatch { of, by }, "the operator's watches stall, and will expire"),
-                _ => { self.kill("the operator is killed, and stays down during the next step").await; true } };
+            self.fired[at] = match fault.kind {
+                FaultKind::StaleCache => self.hold(Fault::HoldWatch { of, by }, "the operator's watches fall behind"),
+                FaultKind::ExpiredWatch => {
+                    self.hold(Fault::ExpireWatch { of, by }, "the operator's watches stall, and will expire")
+                }
+                _ => {
+                    self.kill("the operator is killed, and stays down during the next step").await;
+                    true
+                }
+            };
         }
     }
 
     /// Returns whether a watch was open.
-fn hold(&mut self, fault: Fault, text: &str) -> bool {
+    fn hold(&mut self, fault: Fault, text: &str) -> bool {
         self.held_since = Some(self.now);
-        self.record(EntryKind::Fault, text); self.fork.injector().disturb_watches(fault) > 0
+        self.record(EntryKind::Fault, text);
+        self.fork.injector().disturb_watches(fault) > 0
     }
 
     /// Causes a stale restart if one is due after this step, and returns whether it was.
@@ -266,7 +286,8 @@ fn hold(&mut self, fault: Fault, text: &str) -> bool {
         for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number)) {
             let Some(point) = fault.write.as_ref().filter(|_| !self.fired[at]) else { continue };
             let requests = self.fork.injector().trace().requests;
-            let mut matches = requests.iter().filter(|one| Write::of(one).is_some_and(|write| point.pattern.matches(&write)));
+            let mut matches =
+                requests.iter().filter(|one| Write::of(one).is_some_and(|write| point.pattern.matches(&write)));
             let Some(request) = matches.nth(point.occurrence - 1) else { continue };
 
             self.fired[at] = true;
@@ -274,7 +295,10 @@ fn hold(&mut self, fault: Fault, text: &str) -> bool {
             self.fork.injector().rewind(request.revision - 1);
             self.held_since = Some(self.now);
             let seconds = request.at.as_secs_f64();
-            self.record(EntryKind::Fault, format!("its next API server has the state from before the write at {seconds:.2} s"));
+            self.record(
+                EntryKind::Fault,
+                format!("its next API server has the state from before the write at {seconds:.2} s"),
+            );
             return self.start_operator().await.map(|()| true);
         }
         Ok(false)

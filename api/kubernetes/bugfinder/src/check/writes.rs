@@ -36,12 +36,21 @@ pub(super) struct SeenWrite {
 impl Write {
     pub fn of(request: &TracedRequest) -> Option<Write> {
         let id = request.write.as_ref().filter(|_| request.changed && !is_background(request))?;
-        Some(Write { verb: id.verb.to_string(), resource: resource_of(request), name: id.name.clone(), is_generated: id.is_generated })
+        Some(Write {
+            verb: id.verb.to_string(),
+            resource: resource_of(request),
+            name: id.name.clone(),
+            is_generated: id.is_generated,
+        })
     }
 
     pub fn matches(&self, write: &Write) -> bool {
-        let has_name = self.name.strip_suffix('*').map_or(self.name == write.name, |start| write.name.starts_with(start));
-        has_name && self.verb == write.verb && self.resource == write.resource && self.is_generated == write.is_generated
+        let has_name =
+            self.name.strip_suffix('*').map_or(self.name == write.name, |start| write.name.starts_with(start));
+        has_name
+            && self.verb == write.verb
+            && self.resource == write.resource
+            && self.is_generated == write.is_generated
     }
 
     /// Patterns that match this write, from the narrowest. A name is cut only after a separator.

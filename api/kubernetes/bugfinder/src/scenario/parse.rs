@@ -16,7 +16,8 @@ use serde_json::{Map, Value, from_value, json};
 use super::step::{Action, Manifests, ObjectName, Patch, Step, Wait};
 use super::{OperatorSettings, Scenario};
 
-const KEYS: [&str; 8] = ["nodes", "kubernetesVersion", "namespace", "controllers", "operator", "setup", "steps", "ignore"];
+const KEYS: [&str; 8] =
+    ["nodes", "kubernetesVersion", "namespace", "controllers", "operator", "setup", "steps", "ignore"];
 const DEFAULT_NODES: u32 = 3;
 /// Each run registers its nodes again.
 const MAX_NODES: u32 = 1_000;

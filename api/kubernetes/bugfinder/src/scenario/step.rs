@@ -115,7 +115,9 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.name, &self.action) {
             (Some(name), _) => f.write_str(name),
-            (_, Action::Apply(all)) => write!(f, "apply {}", Vec::from_iter(all.iter().map(Manifests::to_string)).join(", ")),
+            (_, Action::Apply(all)) => {
+                write!(f, "apply {}", Vec::from_iter(all.iter().map(Manifests::to_string)).join(", "))
+            }
             (_, Action::Patch(patch)) => write!(f, "patch {}", patch.object),
             (_, Action::Delete(delete)) => write!(f, "delete {}", delete.object),
             (_, Action::Wait(wait)) if wait.absent => write!(f, "wait until {} is gone", wait.object),

@@ -57,7 +57,8 @@ fn a_mistake_is_named_with_its_line() {
 
 #[test]
 fn a_wait_needs_its_fields_and_a_condition_of_the_current_generation() {
-    let conditions = json!([{"type": "Ready", "status": "True"}, {"type": "Old", "status": "True", "observedGeneration": 1}]);
+    let conditions =
+        json!([{"type": "Ready", "status": "True"}, {"type": "Old", "status": "True", "observedGeneration": 1}]);
     let object = json!({"metadata": {"generation": 2}, "status": {"size": 3, "conditions": conditions}});
     for (mut wait, is_met) in [
         (json!({}), true),

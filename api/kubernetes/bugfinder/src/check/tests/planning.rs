@@ -14,7 +14,11 @@ use crate::check::writes::{SeenWrite, points};
 const EVERYTHING: ApiUse = ApiUse { watches: true, leases: true, stale_reads: true };
 
 fn writes() -> impl Strategy<Value = Vec<SeenWrite>> {
-    vec(("create|update|delete", "[ab](-[ab ,;=]){0,2}", 0..4_usize).prop_map(|(verb, name, step)| seen(&verb, &name, step)), 1..10)
+    vec(
+        ("create|update|delete", "[ab](-[ab ,;=]){0,2}", 0..4_usize)
+            .prop_map(|(verb, name, step)| seen(&verb, &name, step)),
+        1..10,
+    )
 }
 
 proptest! {

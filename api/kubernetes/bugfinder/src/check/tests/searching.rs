@@ -14,7 +14,8 @@ use crate::check::search::{Runner, SearchOptions, search};
 use crate::oracle::{Recorder, StepEnd};
 use crate::report::Report;
 
-const LEAK: &str = r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "leak", "namespace": "default", "uid": "1"}}"#;
+const LEAK: &str =
+    r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "leak", "namespace": "default", "uid": "1"}}"#;
 const JOBS: usize = 3;
 
 struct Model<'a> {
@@ -83,7 +84,8 @@ async fn a_difference_that_does_not_repeat_is_no_failure() {
 
 #[tokio::test]
 async fn what_a_clean_run_does_when_it_waits_longer_is_no_failure() {
-    let report = check(SearchOptions::default(), &|request| has(request, FaultKind::Crash) || request.slow_step.is_some()).await;
+    let report =
+        check(SearchOptions::default(), &|request| has(request, FaultKind::Crash) || request.slow_step.is_some()).await;
     assert!(report.failures.is_empty());
     assert!(report.notes[0].starts_with("Clean runs differ"), "{:?}", report.notes);
 }

@@ -105,7 +105,8 @@ async fn run(request: &RunRequest, delay: u32, is_starved: bool) -> (RunOutcome,
     let store = Arc::new(ModelStore::new());
     let injector = Injector::new();
     let gateway = Gateway::start_with(store.clone(), Config::default(), Some(injector.interceptor())).await.unwrap();
-    let [admin, operator] = ["admin", "operator"].map(|name| Client::new(gateway.transport(User::new(name, &["system:masters"])), name));
+    let [admin, operator] =
+        ["admin", "operator"].map(|name| Client::new(gateway.transport(User::new(name, &["system:masters"])), name));
     let world = World { store, injector, admin, operator, delay, remaining: Cell::new(0), is_starved };
 
     // The API server is still writing its own objects.
@@ -124,7 +125,11 @@ async fn a_difference_must_outlast_the_patience_while_the_operator_is_idle() {
     let baseline = Some(Arc::new(Baseline::learn(&[clean.observation])));
     let request = RunRequest { baseline, faults: vec!["outage step=1".parse().unwrap()], ..request };
 
-    let cases = [(PATIENCE - 2, false, None), (4 * PATIENCE, true, None), (4 * PATIENCE, false, Some(FindingKind::MissingObject))];
+    let cases = [
+        (PATIENCE - 2, false, None),
+        (4 * PATIENCE, true, None),
+        (4 * PATIENCE, false, Some(FindingKind::MissingObject)),
+    ];
     for (delay, is_starved, expected) in cases {
         let (outcome, holder) = run(&request, delay, is_starved).await;
         assert_eq!(outcome.findings.first().map(|finding| finding.kind), expected, "{delay}: {:?}", outcome.findings);

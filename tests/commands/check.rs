@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::cluster::peer;
+use crate::cluster::{KELSON, peer};
 use crate::poll;
 use crate::program::Program;
 
@@ -43,7 +43,7 @@ impl Project {
     }
 
     fn start(&self, line: &str) -> Program {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_kelson"));
+        let mut command = Command::new(KELSON);
         command.args(&shlex::split(line).unwrap()[1..]).current_dir(&self.0);
         command.env("HOME", self.0.path()).env("TMPDIR", self.0.path().join("tmp"));
         Program::start_with_input("kelson check", &mut command).0

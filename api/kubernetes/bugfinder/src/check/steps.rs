@@ -3,6 +3,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use kelson_objects::Object;
+use kelson_objects::core::Pod;
+use kelson_wire::kube::{Gvr, ListParams};
 use tokio::time::{sleep, timeout};
 
 use super::fork::Fork;
@@ -13,6 +16,10 @@ use crate::scenario::{Action, ObjectClient, Scenario, Step};
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Samples in a row without work, after which the setup goes on.
 const QUIET_SAMPLES: usize = 4;
+/// Longest wait for that outside of a step.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which the setup ends although a container is not ready.
+const READINESS_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// One attempt. A `wait` fails until its object is as expected.
 pub(super) async fn attempt(fork: &dyn Fork, objects: &ObjectClient, step: &Step) -> Result<()> {
@@ -43,17 +50,27 @@ pub(super) fn is_transient(step: &Step, error: &str) -> bool {
 pub async fn set_up(fork: &dyn Fork, scenario: &Scenario) -> Result<()> {
     let objects = ObjectClient::new(fork.admin().clone());
     let recorder = Recorder::start(fork.store(), &scenario.ignore).await?;
-    let longest = Duration::from_secs(60);
-    settle(fork, &recorder, longest).await?;
+    settle(fork, &recorder, SETTLE_TIMEOUT).await?;
 
     for (number, step) in (1..).zip(&scenario.setup) {
         let place = || format!("setup, step {number} ({step})");
         complete(fork, &objects, step).await.with_context(place)?;
         if step.settles || number == scenario.setup.len() {
             settle(fork, &recorder, step.timeout).await.with_context(place)?;
-        }
+        } }
+
+    let began = Instant::now();
+    while began.elapsed() < READINESS_TIMEOUT && has_starting_pod(fork).await? {
+        settle(fork, &recorder, SETTLE_TIMEOUT).await?;
     }
     Ok(())
+}
+
+/// A pod with a delayed readiness probe would become ready at an arbitrary step of each run.
+async fn has_starting_pod(fork: &dyn Fork) -> Result<bool> {
+    let pods = fork.admin().list::<Pod>(&Gvr::PODS, "", &ListParams::default()).await?.items;
+    let mut containers = pods.iter().flat_map(|pod| pod.status().container_statuses());
+    Ok(containers.any(|container| container.state().running().is_present() && !container.ready()))
 }
 
 async fn complete(fork: &dyn Fork, objects: &ObjectClient, step: &Step) -> Result<()> {

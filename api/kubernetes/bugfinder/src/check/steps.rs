@@ -57,7 +57,8 @@ pub async fn set_up(fork: &dyn Fork, scenario: &Scenario) -> Result<()> {
         complete(fork, &objects, step).await.with_context(place)?;
         if step.settles || number == scenario.setup.len() {
             settle(fork, &recorder, step.timeout).await.with_context(place)?;
-        } }
+        }
+    }
 
     let began = Instant::now();
     while began.elapsed() < READINESS_TIMEOUT && has_starting_pod(fork).await? {

@@ -75,6 +75,72 @@ const MAX_LOOKUPS: usize = 2;
 /// Crates that handle objects of any kind through their schemas, and so need lookups.
 const GENERIC: &[&str] = &["api/kubernetes/apiserver/", "api/kubernetes/schema/"];
 
+/// Code that follows the cluster's clock (`docs/design/time.md`).
+struct ClockRule {
+    folders: &'static [&'static str],
+    /// Pattern of a use of real time.
+    pattern: &'static str,
+    /// Parts of the paths that may have such uses.
+    exceptions: &'static [&'static str],
+}
+
+const CLOCK_RULES: [ClockRule; 2] = [
+    ClockRule {
+        folders: &[
+            "api/kubernetes/apiserver/",
+            "api/kubernetes/controllers/",
+            "api/kubernetes/scheduler/",
+            "api/kubernetes/schema/",
+            "api/shared/protocols/src/kube/",
+            "nodesim/",
+        ],
+        pattern: r"SystemTime::now|now_utc|Utc::now|\.elapsed\(\)\s*\.(ok|unwrap|map|is_ok)",
+        exceptions: &[
+            // Certificates, and credentials of real machines.
+            "aggregator/trust.rs",
+            "auth/enrollment/",
+            "certificates/mod.rs",
+            "kube/https.rs",
+            "pki/",
+            "pod_certificate_request/",
+            "server/client.rs",
+            // Leases of processes.
+            "controlplane/elections.rs",
+            "controlplane/leases.rs",
+            "handlers/component_status.rs",
+            "kube/election.rs",
+            // Records and rates of requests.
+            "audit/",
+            "kube/recorder/",
+            "server/metrics.rs",
+            "upgrade_check/",
+        ],
+    },
+    ClockRule {
+        folders: &["api/kubernetes/controllers/src/", "api/kubernetes/scheduler/src/", "nodesim/src/"],
+        pattern: r"time::(\{[^}]*)?(Instant|sleep|interval)",
+        exceptions: &[
+            // Waits for other processes, and streams to clients.
+            "controllers/src/context.rs",
+            "discovery/",
+            "driver/node_connections.rs",
+            "driver/simulator.rs",
+            "extenders/",
+            "garbage_collector/monitors.rs",
+            "kubelet/logs.rs",
+            "kubelet/play.rs",
+            "local_process/",
+            "reflectors.rs",
+            "shell/session/",
+            // Latencies for metrics, the pacer's type of time, and the pause after a panic.
+            "scheduler/src/binding.rs",
+            "scheduler/src/driver/",
+            "status_delay.rs",
+            "quarantine.rs",
+        ],
+    },
+];
+
 /// Paths of all tracked files. Empty outside a git checkout, such as in a source archive.
 pub fn tracked() -> Vec<String> {
     let output = Command::new("git").args(["ls-files", "-z"]).output();
@@ -170,9 +236,32 @@ fn lines_and_lookups(text: &str) -> (usize, usize) {
     (code.len(), code.iter().map(|line| lookup.find_iter(line).count()).sum())
 }
 
+fn is_test(path: &str) -> bool {
+    path.split(['/', '.']).any(|part| part == "tests" || part == "fuzz")
+}
+
+#[test]
+fn components_follow_the_clock_of_the_cluster() {
+    for ClockRule { folders, pattern, exceptions } in CLOCK_RULES {
+        let pattern = regex::Regex::new(pattern).expect("a valid pattern");
+        let uses_real_time = |path: &str| {
+            let text = std::fs::read_to_string(path).expect("a source file");
+            pattern.is_match(text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default())
+        };
+        let mut paths = tracked();
+        paths.retain(|path| folders.iter().any(|folder| path.starts_with(folder)));
+        paths.retain(|path| path.ends_with(".rs") && !is_test(path) && uses_real_time(path));
+
+        for exception in exceptions {
+            assert!(paths.iter().any(|path| path.contains(exception)), "{exception} needs no exception");
+        }
+        paths.retain(|path| !exceptions.iter().any(|exception| path.contains(exception)));
+        assert_eq!(paths, Vec::<String>::new(), "these use real time; use kelson_wire::clock");
+    }
+}
+
 #[test]
 fn fields_are_read_through_types() {
-    let is_test = |path: &str| path.split(['/', '.']).any(|part| part == "tests" || part == "fuzz");
     let is_generic = |path: &str| GENERIC.iter().any(|folder| path.starts_with(folder));
     let mut paths = tracked();
     paths.retain(|path| path.ends_with(".rs") && path != BINDINGS && !is_test(path) && !is_generic(path));

@@ -8,6 +8,7 @@ pub mod create;
 mod data_dir;
 mod documents;
 mod environment;
+mod event_expiry;
 pub mod images;
 mod input;
 pub mod log_export;

@@ -38,7 +38,7 @@ pub struct Advance {
     /// The latest replies.
     control_plane: Reply,
     nodes: Reply,
-    patience: Duration,
+    pub(super) patience: Duration,
     /// The end of the patience with the present step.
     deadline: Instant,
     summary: Summary,

@@ -6,6 +6,8 @@ mod advance;
 mod idle;
 mod participant;
 mod protocol;
+#[cfg(test)]
+mod tests;
 
 pub use advance::{Advance, Summary};
 pub use idle::runtime;

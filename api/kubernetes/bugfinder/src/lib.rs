@@ -1,5 +1,6 @@
 //! A bug finder for unmodified operators: seeded faults of the API server, crash points, and the comparison of runs.
 
+pub mod faults;
 pub mod oracle;
 pub mod report;
 pub mod time;

@@ -15,8 +15,8 @@ use super::backup_commands::BackupCommand;
 use super::create::{Create, Creation, tier_parser};
 use super::data_dir::DataDir;
 use super::documents::{Invoice, Resource};
-use super::{images, log_export, names, simulate, tables, upgrade_check};
-use crate::output::{self, OutputFormat, print};
+use super::{advance, images, log_export, names, simulate, tables, upgrade_check};
+use crate::output::{OutputFormat, print};
 use crate::progress::during;
 
 /// Resource group of commands that name none.
@@ -99,7 +99,9 @@ enum Command {
         #[arg(value_parser = tier_parser())]
         tier: Tier,
     },
-    /// Pause the operation in progress. An upgrade goes on with the next `upgrade`.
+    /// Move the clock of a simulated cluster forward. CronJobs, TTLs, back-offs, autoscalers and billing act in order.
+    Advance(advance::AdvanceFlags),
+    /// End an advance, or else pause the operation in progress. An upgrade goes on with the next `upgrade`.
     Abort(Named),
     /// Bring nodes back to their earlier version after an aborted upgrade.
     Rollback(Named),
@@ -200,6 +202,7 @@ pub async fn run(options: Cluster) -> Result<()> {
     let clusters = Clusters { session: &session, group: group.unwrap_or(DEFAULT_GROUP) };
     let done = match command {
         Command::List => list(&clusters, group.is_some(), format).await,
+        Command::Advance(flags) => flags.run(&clusters, group.is_some(), format).await,
         command => execute(command, &clusters, options.output).await,
     };
     done.and(session.close().await)
@@ -221,11 +224,8 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
     let format = output.unwrap_or_default();
     let act = async |name: &str, action: &str| during(action, clusters.act(name, action, None)).await;
     let (name, outcome) = match command {
-        Command::Create(_) | Command::List => unreachable!("`run` has carried it out"),
-        Command::Show(Named { name }) if output == Some(OutputFormat::Table) => {
-            return print_clusters(&[clusters.get(&name).await?], format);
-        }
-        Command::Show(Named { name }) => return output::print_json(&clusters.get(&name).await?),
+        Command::Create(_) | Command::List | Command::Advance(_) => unreachable!("`run` has carried it out"),
+        Command::Show(Named { name }) => return show(clusters, &name, output.unwrap_or(OutputFormat::Json)).await,
         Command::Scale { cluster: Named { name }, node_count, nodepool } => {
             during("scale", clusters.scale(&name, nodepool.as_deref(), node_count)).await?;
             (name, "is scaled".into())
@@ -245,6 +245,9 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
         Command::Rollback(Named { name }) => {
             during("rollback", clusters.roll_back(&name)).await?;
             (name, "is rolled back".into())
+        }
+        Command::Abort(Named { name }) if advance::abort(clusters, &name).await? => {
+            (name, "has stopped advancing".into())
         }
         Command::Abort(Named { name }) => act(&name, "abort").await.map(|_| (name, "has no operation now".into()))?,
         Command::Stop(Named { name }) => act(&name, "stop").await.map(|_| (name, "is stopped".into()))?,
@@ -271,6 +274,9 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             let month = month.unwrap_or_else(|| timestamp::now()[..7].to_owned());
             let path = format!("/providers/Kelson.Billing/invoices/{month}?forecast={forecast}");
             let invoice = client.call(Method::GET, &path, None).await?;
+            if let Some(last) = invoice.get("advancedUntil").and_then(|time| time.as_str()?.get(..7)) {
+                eprintln!("clusters whose clock is ahead have costs in later months, up to `--month {last}`");
+            }
             return print(&invoice, tables::invoice(Invoice::of(&invoice)), format);
         }
         Command::Reserve(flags) => {
@@ -293,6 +299,16 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
 /// Prints a line about a changed cluster, or its document.
 pub async fn report(clusters: &Clusters<'_>, name: &str, line: &str, format: OutputFormat) -> Result<()> {
     print(&clusters.get(name).await?, line, format)
+}
+
+async fn show(clusters: &Clusters<'_>, name: &str, format: OutputFormat) -> Result<()> {
+    let mut cluster = clusters.get(name).await?;
+    let mut text = tables::clusters(std::slice::from_ref(&cluster)).to_string();
+    if let Some((clock, sentence)) = advance::describe(clusters, name).await? {
+        *Resource::of_mut(&mut cluster).clock_mut() = clock;
+        text = format!("{text}\n{sentence}");
+    }
+    print(&cluster, text, format)
 }
 
 async fn list(clusters: &Clusters<'_>, is_of_group: bool, format: OutputFormat) -> Result<()> {

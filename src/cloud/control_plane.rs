@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use kelson_bugfinder::time::Participant;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::{Election, Error};
 use kelson_etcd::{LocalStore, ServerOptions};
@@ -28,8 +29,10 @@ use kelson_managed::test_cluster::TestProfile;
 use kelson_raft::Node;
 use kelson_wire::kube::Client;
 use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::clock_requests::{ClockRequest, start_clock};
 use super::component_flags::FlaggedSettings;
 use super::member_backups::MemberBackups;
 use super::{orphans, rotation, store_member};
@@ -152,6 +155,7 @@ pub async fn run() -> Result<()> {
     let line = input.recv().await.context("no settings on standard input")?;
     let settings: Settings = serde_json::from_str(&line).context("settings on standard input")?;
     orphans::register(&settings.folder)?;
+    start_clock(&settings.folder)?;
     let mut parts = Parts::default();
     let backups = MemberBackups::open(&settings.folder, store_member::config(&settings)?, settings.is_first()?)?;
     let node = store_member::open(&settings, &mut parts.stores).await?;
@@ -160,7 +164,7 @@ pub async fn run() -> Result<()> {
         tokio::select! {
             () = stop.cancelled() => {}
             // The region has ended, or wants this process to.
-            () = backups.serve(&node, &mut input) => {}
+            () = serve(&backups, &node, &mut input) => {}
         }
     };
     tokio::pin!(asked);
@@ -194,6 +198,17 @@ pub async fn run() -> Result<()> {
     // It hands the lead over before the others lose contact.
     let closed = node.shutdown().await.context("store");
     ended.and(stopped.map_err(Into::into)).and(closed).and(stores.stop().await.map_err(Into::into))
+}
+
+/// Responds to the region's requests until the input ends.
+async fn serve(backups: &MemberBackups, node: &Node, input: &mut mpsc::Receiver<String>) {
+    let mut participant = Participant::control_plane();
+    while let Some(line) = input.recv().await {
+        match ClockRequest::parse(&line) {
+            Some(request) => request.respond(&mut participant).await,
+            None => backups.respond(node, &line).await,
+        }
+    }
 }
 
 async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()> {

@@ -2,6 +2,7 @@
 
 use kelson_objects::azure::PowerState;
 use kelson_objects::{List, json_object};
+use serde_json::Value;
 
 pub use kelson_objects::azure::{Change, Invoice, SimulatedPool, Simulation};
 
@@ -12,6 +13,8 @@ pub struct Resource {
     name: String,
     location: String,
     properties: Properties,
+    /// Added by `kelson cluster show`.
+    clock: Value,
 }
 
 #[json_object]

@@ -1,6 +1,7 @@
 //! This machine as a host of clusters: a process for each control plane, and one for the VMs of each cluster.
 
 mod backups;
+mod clocks;
 mod sleep;
 mod test_clusters;
 
@@ -20,7 +21,9 @@ use kelson_host::node_start::NodeStart;
 use kelson_host::ports::Ports;
 use kelson_managed::cluster::AuthorizedRanges;
 use kelson_managed::pool::{NodeSpec, RealVmPlan, SimulatedVm};
-use kelson_managed::region::{BackupHost, ControlPlane, Host, HostError, SleepHost, TestClusterHost, async_trait};
+use kelson_managed::region::{
+    BackupHost, ClockHost, ControlPlane, Host, HostError, SleepHost, TestClusterHost, async_trait,
+};
 use kelson_managed::test_cluster::TestProfile;
 use kelson_vm::{Supervisors, VmImage};
 use kelson_wire::kube::{Kubeconfig, timestamp};
@@ -49,6 +52,8 @@ pub struct Machine {
     ranges: Mutex<HashMap<String, watch::Sender<AuthorizedRanges>>>,
     /// Those of the test clusters, by uid.
     profiles: Mutex<HashMap<String, TestProfile>>,
+    /// By uid.
+    clocks: Mutex<HashMap<String, Arc<clocks::ClusterClock>>>,
     /// Notified of each connection to a sleeping cluster.
     waiting: Arc<tokio::sync::Notify>,
     ports: Ports,
@@ -97,6 +102,7 @@ impl Machine {
             clusters: Mutex::default(),
             ranges: Mutex::default(),
             profiles: Mutex::default(),
+            clocks: Mutex::default(),
             waiting: Arc::default(),
             ports,
         }
@@ -245,6 +251,10 @@ impl Host for Machine {
         Some(self)
     }
 
+    fn clock_host(&self) -> Option<&dyn ClockHost> {
+        Some(self)
+    }
+
     fn test_host(&self) -> Option<&dyn TestClusterHost> {
         Some(self)
     }
@@ -341,6 +351,7 @@ impl Host for Machine {
             }
             _ => self.ports.release(ports.ports()),
         }
+        self.clocks.lock().remove(uid);
         Ok(())
     }
 }

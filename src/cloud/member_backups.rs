@@ -66,13 +66,11 @@ impl MemberBackups {
         });
     }
 
-    /// Responds to the region's requests until the input ends.
-    pub async fn serve(&self, node: &Node, input: &mut mpsc::Receiver<String>) {
-        while let Some(line) = input.recv().await {
-            let done = tokio::time::timeout(PATIENCE, self.execute(node, &line)).await.context("it takes too long");
-            let response = done.and_then(|done| done).map_err(|error| format!("{error:#}"));
-            println!("{}\nready", serde_json::json!(response));
-        }
+    /// Carries a request of the region out, and prints the response.
+    pub async fn respond(&self, node: &Node, line: &str) {
+        let done = tokio::time::timeout(PATIENCE, self.execute(node, line)).await.context("it takes too long");
+        let response = done.and_then(|done| done).map_err(|error| format!("{error:#}"));
+        println!("{}\nready", serde_json::json!(response));
     }
 
     async fn execute(&self, node: &Node, line: &str) -> Result<i64> {

@@ -1,6 +1,8 @@
 //! `kelson cloud`: a region of managed clusters on this machine, and `kelson cluster`, its own client.
 
+mod advance;
 mod backup_commands;
+mod clock_requests;
 mod commands;
 mod component_flags;
 mod control_plane;

@@ -5,9 +5,10 @@ use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
+use kelson_bugfinder::time::Participant;
 use kelson_client::region::{MountedSecrets, mount_secrets};
 use kelson_common::tasks::Tasks;
 use kelson_host::feature_gates;
@@ -20,7 +21,9 @@ use kelson_nodesim::{
     DiskKind, Handle, InlineDriver, InlineVolume, LogCollector, LogLine, NodeClass, NodeTaint, Provider, Simulator,
     VmOptions, VmSize, VolumeFiles,
 };
+use kelson_wire::clock;
 
+use super::clock_requests::{ClockRequest, start_clock};
 use super::members::NODES_KUBECONFIG;
 use super::service::open_log;
 use crate::certificates::Certificates;
@@ -28,6 +31,8 @@ use crate::{client, components, logs, shutdown, standalone};
 
 /// Time between two looks at what the containers print.
 const COLLECT: Duration = Duration::from_secs(2);
+/// The end of an advance whose lines are collected. Those of a month would displace all others from the log store.
+const ADVANCE_TAIL: Duration = Duration::from_secs(600);
 /// Longest wait for the first reports of the nodes, and the pause between two looks.
 const START: Duration = Duration::from_secs(30);
 const START_POLL: Duration = Duration::from_millis(10);
@@ -59,8 +64,10 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     let stop = shutdown::token()?;
     let mut input = super::input::lines();
     let first = input.recv().await.context("no list of VMs on standard input")?;
+    start_clock(folder)?;
     let (client, _) = client::connect(&folder.join(NODES_KUBECONFIG), "kelson-cloud-nodes")?;
     let client = client.with_field_manager("kubelet");
+    let mut participant = Participant::nodes(client.clone());
     let certificates = Certificates::existing(&folder.join("pki"))?;
     let specs: Vec<SimulatedVm> = serde_json::from_str(&first).context("list of VMs")?;
     let mut config = components::nodesim_config(0, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &certificates)?;
@@ -93,6 +100,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
                 println!("ready");
             }
             line = input.recv() => match line {
+                Some(line) if let Some(request) = ClockRequest::parse(&line) => request.respond(&mut participant).await,
                 Some(line) => {
                     vms.apply(serde_json::from_str(&line).context("list of VMs")?, &handle).await?;
                     println!("ready");
@@ -111,10 +119,20 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
 async fn write_logs(nodes: Handle, path: PathBuf) -> Result<()> {
     // An earlier process has written what was printed until then.
     let written = std::fs::metadata(&path).and_then(|file| file.modified()).ok();
-    let since = written.and_then(|written| written.duration_since(UNIX_EPOCH).ok()).unwrap_or_default();
-    let mut collector = LogCollector::new(u64::try_from(since.as_millis()).unwrap_or(0));
+    let mut offset = clock::offset();
+    let mut collected = written.map_or(UNIX_EPOCH, |written| written + offset);
+    let mut collector = collector_since(collected);
     loop {
         tokio::time::sleep(COLLECT).await;
+        if clock::is_held() {
+            continue;
+        }
+        let now = clock::now();
+        if std::mem::replace(&mut offset, clock::offset()) != offset && collected + ADVANCE_TAIL < now {
+            collector = collector_since(now - ADVANCE_TAIL);
+        }
+        collected = now;
+
         let lines = collector.collect(&nodes);
         if lines.is_empty() {
             continue;
@@ -129,6 +147,10 @@ async fn write_logs(nodes: Handle, path: PathBuf) -> Result<()> {
             tracing::warn!("lines of containers are lost: {error:#}");
         }
     }
+}
+
+fn collector_since(time: SystemTime) -> LogCollector {
+    LogCollector::new(u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(0))
 }
 
 fn container_line(line: &LogLine) -> ContainerLine<'_> {

@@ -84,8 +84,13 @@ impl Machine {
         if is_fork && PendingSeed::find(&folder)?.is_some() {
             return Ok(());
         }
+        let source_clock = match seed {
+            Seed::Fork { uid: source, .. } => Some(self.clock(source)?),
+            _ => None,
+        };
         let staged = StagedSeed::begin(&folder)?;
         self.stage(uid, seed, &staged).await.inspect_err(|_| staged.discard())?;
+        source_clock.map_or(Ok(()), |source| self.copy_clock(&source, uid))?;
         self.stop(uid).await;
         blocking(move || staged.commit(SeedOptions { min_revision, is_fork })).await?;
         // The first member founds the store again, and new members join it.

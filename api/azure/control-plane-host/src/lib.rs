@@ -5,6 +5,7 @@
 //! | [`backup`] | checkpoints and journals of control planes; the data of restores and forks |
 //! | [`balancer`] | the port of a cluster, which passes connections on to its API servers |
 //! | [`clients`] | the connections to that port, which keep a cluster awake |
+//! | [`clock_offset`] | how far the clock of a cluster is ahead |
 //! | [`feature_gates`] | the feature gates of a cluster, by its version and its stored templates |
 //! | [`kubectl`] | kubectl in an empty environment, for `runCommand` |
 //! | [`member_list`] | names, ports and folders of the members of a control plane |
@@ -14,6 +15,7 @@
 pub mod backup;
 pub mod balancer;
 pub mod clients;
+pub mod clock_offset;
 pub mod feature_gates;
 pub mod kubectl;
 pub mod member_list;

@@ -5,11 +5,13 @@
 //! |---|---|
 //! | requests | `arm` (routes in `arm/router.rs`); `apimodel` turns a file into a request |
 //! | background work | `run` starts it: `region/driver.rs` for operations, `upgrade`, `autoscaler`, `load_balancer` |
+//! | the clocks of clusters | `advance` |
 //! | records | `region` |
 //! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `backup`, `billing`, `test_cluster` |
 //! | services around clusters | `login`, `logs`, `vault` |
 //! | sizes and prices | `catalogue`, with the files of `data/` |
 
+mod advance;
 pub mod apimodel;
 pub mod arm;
 pub mod autoscaler;

@@ -38,6 +38,8 @@ const BATCHES: usize = 64;
 const SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Largest step back of the clock, in microseconds, after which a journal goes on. Its times cannot decrease.
 const SMALL_STEP: Micros = 60_000_000;
+/// Time between two looks for the end of an advance.
+const ADVANCE_POLL: Duration = Duration::from_secs(1);
 /// Pause after a failure.
 const RETRY: Duration = Duration::from_secs(10);
 /// Longest wait for changes that the store has made already, and the time between two requests for its progress.
@@ -145,15 +147,18 @@ impl Recorder {
         let is_ahead = |open: &OpenJournal| open.time > now(clock) + SMALL_STEP;
         let is_due =
             journal.as_ref().is_none_or(|open| left(open).is_zero() || is_ahead(open) || open.bytes >= MAX_JOURNAL);
+        // The checkpoints of an advance of the cluster's clock would displace all earlier backups. One follows it.
+        let is_paused = kelson_wire::clock::is_held();
         if is_due || !policy.is_enabled {
-            let next = if policy.is_enabled { Some(self.back_up(clock).await?) } else { None };
+            let next = if policy.is_enabled && !is_paused { Some(self.back_up(clock).await?) } else { None };
             let end = next.as_ref().map(|next| next.backup.time);
             if let Some(OpenJournal { backup, time, .. }) = std::mem::replace(journal, next) {
                 self.close(backup, end.unwrap_or(time)).await?;
                 self.prune(policy, clock).await?;
             }
         }
-        Ok(journal.as_ref().map_or(SYNC_INTERVAL, left).min(SYNC_INTERVAL))
+        let idle = if is_paused { ADVANCE_POLL } else { SYNC_INTERVAL };
+        Ok(journal.as_ref().map_or(idle, left).min(SYNC_INTERVAL))
     }
 
     async fn prune(&self, policy: BackupPolicy, clock: &Clock) -> Result<()> {

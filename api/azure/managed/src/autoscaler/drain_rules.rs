@@ -12,7 +12,7 @@ const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// Annotation with the names of the local volumes that may be lost, separated by commas.
 const SAFE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 /// Age from which a pod of `kube-system` without a disruption budget no longer keeps its node.
-const SYSTEM_POD_TIMEOUT: Duration = Duration::from_secs(3600);
+pub const SYSTEM_POD_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// What the removal of its node means for a pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

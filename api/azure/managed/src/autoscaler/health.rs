@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
+use super::deadlines::Deadlines;
 use super::observation::Observation;
 use super::profile::AutoscalerProfile;
 
@@ -84,6 +85,15 @@ impl Health {
 
     fn is_backed_off(&self, pool: &str, now: Instant) -> bool {
         self.backoffs.get(pool).is_some_and(|backoff| now.saturating_duration_since(backoff.since) < backoff.duration)
+    }
+
+    pub fn add_deadlines(&self, deadlines: &mut Deadlines, profile: &AutoscalerProfile) {
+        for history in self.histories.values() {
+            deadlines.add_since(history.unready_since, profile.max_provision_time);
+        }
+        for backoff in self.backoffs.values() {
+            deadlines.add_since(Some(backoff.since), backoff.duration);
+        }
     }
 
     /// The state of the VM with this name. `None` for a node that is no VM of the region.

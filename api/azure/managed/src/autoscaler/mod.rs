@@ -9,6 +9,7 @@
 //! | decide, without I/O | `planner`, with `health`, `snapshot`, `template`, `scale_up`, `provision`, `scale_down` |
 //! | act | `scan`, `removal`, `taints`, `status` |
 
+mod deadlines;
 mod drain_rules;
 mod expander;
 mod health;
@@ -52,15 +53,30 @@ fn is_scaled(cluster: &Cluster) -> bool {
     !cluster.stopped && !cluster.deleting && (has_scaled_pool || cluster.is_autoprovisioned())
 }
 
+/// Time between two scans of a cluster; `None` if the autoscaler leaves it alone.
+pub(crate) fn scan_interval(cluster: &Cluster) -> Option<Duration> {
+    is_scaled(cluster).then(|| AutoscalerProfile::of_cluster(cluster).scan_interval)
+}
+
 /// Scales one cluster until none of its pools asks for it. Returns its key.
 async fn scale(region: Arc<Region>, key: String) -> String {
     let mut scanner = Scanner::new(region.clone(), key.clone());
+    let mut requests = region.advances.scan_requests(&key);
+    let mut request = None;
     while let Some(cluster) = region.clusters.get(&key).filter(|cluster| is_scaled(cluster)) {
-        if let Err(error) = scanner.scan().await {
+        // An advance chooses the times of the scans.
+        let scanned = match request.take() {
+            Some(request) => scanner.respond(request).await,
+            None if region.advances.is_in_progress(&cluster.uid) => Ok(()),
+            None => scanner.scan().await,
+        };
+        if let Err(error) = scanned {
             tracing::debug!(%error, "the autoscaler tries again");
         }
-        tokio::time::sleep(AutoscalerProfile::of_cluster(&cluster).scan_interval).await;
+        let interval = AutoscalerProfile::of_cluster(&cluster).scan_interval;
+        request = tokio::time::timeout(interval, requests.recv()).await.ok().flatten();
     }
+    drop((request, requests));
     if let Err(error) = scanner.finish().await {
         tracing::debug!(%error, "the autoscaler may have left taints");
     }

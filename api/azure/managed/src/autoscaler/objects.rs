@@ -162,6 +162,12 @@ impl Pod {
         overdue.is_some_and(|overdue| overdue > self.grace_period().saturating_add(TERMINATION_SLACK))
     }
 
+    /// Time until [`Pod::is_long_terminating`] holds, if the pod is terminating.
+    pub fn until_long_terminating(&self, now: SystemTime) -> Option<Duration> {
+        let deletion = timestamp::parse(self.metadata.deletion_timestamp.as_deref()?)?;
+        deletion.checked_add(self.grace_period().saturating_add(TERMINATION_SLACK))?.duration_since(now).ok()
+    }
+
     pub fn is_expendable(&self) -> bool {
         self.spec.priority < EXPENDABLE_BELOW
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kelson_scheduler::simulation::Simulation;
 use kelson_wire::kube::{Client, Gvr, ObjectMeta};
@@ -46,6 +46,8 @@ pub struct Observation {
     pub instant: Instant,
     /// The time for ages of objects.
     pub wall: SystemTime,
+    /// How far both are ahead of the machine's clocks.
+    offset: Duration,
     pub daemon_sets: Vec<DaemonSet>,
     pub budgets: Vec<Budget>,
     /// Kind and `namespace/name` of the DaemonSets and of the objects of [`CONTROLLERS`].
@@ -77,12 +79,20 @@ impl Observation {
             pods: pods.into_iter().filter(|pod| !pod.is_over()).map(Arc::new).collect(),
             instant: Instant::now(),
             wall: SystemTime::now(),
+            offset: Duration::ZERO,
             daemon_sets: Vec::new(),
             budgets: Vec::new(),
             controllers: HashSet::new(),
             priorities: Priorities::default(),
             simulation: Simulation::default(),
         })
+    }
+
+    /// Gives it the time of a cluster whose clock is ahead.
+    pub fn shift(&mut self, offset: Duration) {
+        self.instant += offset;
+        self.wall += offset;
+        self.offset += offset;
     }
 
     /// Whether no pod waits and no pool can shrink. The decision then needs no further objects.
@@ -115,8 +125,9 @@ impl Observation {
         record.pool.wanted_nodes().saturating_sub(record.pool.min_count.unwrap_or(0) as usize)
     }
 
-    /// The wall clock in milliseconds since 1970.
+    /// The machine's clock, which the records of VMs have, in milliseconds since 1970.
     pub fn wall_millis(&self) -> u64 {
-        u64::try_from(self.wall.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+        u64::try_from(self.wall.duration_since(UNIX_EPOCH + self.offset).unwrap_or_default().as_millis())
+            .unwrap_or(u64::MAX)
     }
 }

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use kelson_scheduler::simulation::PodId;
 
+use super::deadlines::Deadlines;
+use super::drain_rules::SYSTEM_POD_TIMEOUT;
 use super::health::{Health, VmState};
 use super::objects::{GPU, Pod};
 use super::observation::Observation;
@@ -15,6 +17,7 @@ use super::snapshot::Snapshot;
 use super::template::NodeTemplate;
 use super::{profile, provision};
 use crate::catalogue::VmSize;
+use crate::cluster::addons::NAMESPACE;
 use crate::pool::PoolOwner;
 
 /// Annotation of a pod with a longer time than `new-pod-scale-up-delay`.
@@ -107,6 +110,36 @@ impl Planner {
         Plan { action, stuck }
     }
 
+    /// The time after which a plan for the same objects could be another one.
+    pub fn quiet_time(&self, observation: &Observation) -> Duration {
+        let profile = &observation.profile;
+        let mut deadlines = Deadlines::after(observation.instant);
+        self.health.add_deadlines(&mut deadlines, profile);
+        deadlines.add_since(self.added, profile.delay_after_add);
+        deadlines.add_since(self.deleted, profile.delay_after_delete);
+        deadlines.add_since(self.failed, profile.delay_after_failure);
+        for since in self.unneeded.values() {
+            deadlines.add_since(Some(*since), profile.unneeded_time);
+            deadlines.add_since(Some(*since), profile.unready_time);
+        }
+
+        for pod in &observation.pods {
+            let age = pod.age(observation.wall);
+            if pod.is_unschedulable() {
+                for delay in [BURST, GPU_BURST, scale_up_delay(pod, observation)] {
+                    deadlines.add(age, delay);
+                }
+            }
+            if &*pod.metadata.namespace == NAMESPACE {
+                deadlines.add(age, SYSTEM_POD_TIMEOUT);
+            }
+            if let Some(left) = pod.until_long_terminating(observation.wall) {
+                deadlines.add(Some(Duration::ZERO), left);
+            }
+        }
+        deadlines.first
+    }
+
     /// The VMs that have not become nodes in time, as far as their pools may shrink.
     fn unregistered(&self, observation: &Observation) -> Vec<Departure> {
         let mut departures = Vec::new();
@@ -188,10 +221,14 @@ impl Planner {
     }
 }
 
+fn scale_up_delay(pod: &Pod, observation: &Observation) -> Duration {
+    let own_delay = pod.annotation(SCALE_UP_DELAY).and_then(profile::duration).unwrap_or_default();
+    own_delay.max(observation.profile.new_pod_delay)
+}
+
 /// Whether a pod that fits on no node is a reason for a new one. An age that the clock cannot explain counts as high.
 fn needs_node(pod: &Pod, observation: &Observation) -> bool {
-    let own_delay = pod.annotation(SCALE_UP_DELAY).and_then(profile::duration).unwrap_or_default();
-    let delay = own_delay.max(observation.profile.new_pod_delay);
+    let delay = scale_up_delay(pod, observation);
     pod.can_trigger_scale_up() && pod.age(observation.wall).is_none_or(|age| age >= delay)
 }
 

@@ -53,7 +53,7 @@ impl Removal {
     pub async fn run(self) -> ArmResult<()> {
         let mut by_pool: BTreeMap<&str, Vec<String>> = BTreeMap::new();
         for departure in &self.departures {
-            taints::set(&self.kubernetes.client, &departure.name, TO_BE_DELETED, true).await?;
+            taints::set(&self.kubernetes, &departure.name, TO_BE_DELETED, true).await?;
             by_pool.entry(&departure.pool).or_default().push(departure.name.to_string());
         }
         for departure in &self.departures {
@@ -78,13 +78,15 @@ impl Removal {
         let name = &departure.name;
         let selector = format!("spec.nodeName={name}");
         let is_planned = |pod: &Pod| departure.pods.iter().any(|planned| planned.metadata.uid == pod.metadata.uid);
-        let mut evicted = Instant::now();
+        let uid = self.cluster(&departure.pool)?.uid;
+        let instant = || Instant::now() + self.region.clock_offset(&uid);
+        let mut evicted = instant();
         let eviction_deadline = evicted + MAX_EVICTION_TIME;
         let mut daemons_evicted = false;
         loop {
             self.cluster(&departure.pool)?;
             let pods = objects::list(&self.kubernetes.client, &Gvr::PODS, &selector, Pod::decode).await?;
-            let now = SystemTime::now();
+            let now = SystemTime::now() + self.region.clock_offset(&uid);
             let live = pods.iter().filter(|pod| !pod.is_over() && !pod.is_long_terminating(now));
             let (daemons, others): (Vec<&Pod>, Vec<&Pod>) =
                 live.filter(|pod| !pod.is_mirror() && !pod.is_expendable()).partition(|pod| pod.is_daemon());
@@ -96,7 +98,7 @@ impl Removal {
             let mut refusal = None;
             for pod in others.iter().filter(|pod| !pod.metadata.is_terminating()) {
                 match self.evict(pod).await {
-                    Ok(()) => evicted = Instant::now(),
+                    Ok(()) => evicted = instant(),
                     Err(error) => {
                         refusal = Some(format!("pod {} does not leave node {name}: {error}", pod.metadata.key()))
                     }
@@ -108,8 +110,8 @@ impl Removal {
 
             let Some(remaining) = others.first() else { return Ok(()) };
             match refusal {
-                Some(refusal) if Instant::now() > eviction_deadline => return Err(refused(refusal)),
-                None if evicted.elapsed() > self.profile.max_graceful_termination.saturating_add(HEADROOM) => {
+                Some(refusal) if instant() > eviction_deadline => return Err(refused(refusal)),
+                None if instant() - evicted > self.profile.max_graceful_termination.saturating_add(HEADROOM) => {
                     return Err(refused(format!("pod {} does not end on node {name}", remaining.metadata.key())));
                 }
                 _ => tokio::time::sleep(POLL_INTERVAL).await,

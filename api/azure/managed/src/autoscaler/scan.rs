@@ -2,9 +2,9 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 use super::objects::{self, Pod};
 use super::observation::Observation;
@@ -15,6 +15,7 @@ use super::scale_down::Departure;
 use super::scale_up::Increase;
 use super::status::{self, COMPONENT, Reporter};
 use super::taints::{self, DELETION_CANDIDATE, TO_BE_DELETED};
+use crate::advance::state::ScanRequest;
 use crate::catalogue::VmSize;
 use crate::cluster::Cluster;
 use crate::cluster::kubernetes::Kubernetes;
@@ -23,6 +24,8 @@ use crate::region::{OperationKind, Region, now};
 
 /// Most nodes that get or lose the taint of a deletion candidate in one scan.
 const MAX_SOFT_TAINTS: usize = 10;
+/// Longest wait of an advance for a removal at each scan. The evicted pods may need later steps to end.
+const REMOVAL_WAIT: Duration = Duration::from_millis(500);
 
 /// The autoscaler of one cluster.
 pub struct Scanner {
@@ -35,12 +38,22 @@ pub struct Scanner {
     removal: JoinSet<ArmResult<()>>,
     /// The nodes of that scale-down.
     departing: Vec<Arc<str>>,
+    /// Time for which the last scan has left nothing to do.
+    quiet_time: Duration,
 }
 
 impl Scanner {
     pub fn new(region: Arc<Region>, key: String) -> Scanner {
         let (planner, reporter) = Default::default();
-        Scanner { region, key, planner, reporter, removal: JoinSet::new(), departing: Vec::new() }
+        Scanner {
+            region,
+            key,
+            planner,
+            reporter,
+            removal: JoinSet::new(),
+            departing: Vec::new(),
+            quiet_time: Duration::ZERO,
+        }
     }
 
     fn log(&self, text: &str) {
@@ -49,9 +62,28 @@ impl Scanner {
         }
     }
 
+    /// The cluster's time.
+    fn now(&self) -> Instant {
+        let offset = self.region.clusters.get(&self.key).map(|cluster| self.region.clock_offset(&cluster.uid));
+        Instant::now() + offset.unwrap_or_default()
+    }
+
+    /// Scans for an advance of the clock. After a failure the advance goes on, as time does.
+    pub async fn respond(&mut self, request: ScanRequest) -> ArmResult<()> {
+        let scanned = self.scan().await;
+        if let Ok(Some(ended)) = tokio::time::timeout(REMOVAL_WAIT, self.removal.join_next()).await {
+            self.end_removal(ended);
+        }
+        let _ = request.send(self.quiet_time);
+        scanned
+    }
+
     pub async fn scan(&mut self) -> ArmResult<()> {
+        self.quiet_time = Duration::ZERO;
         // Comes first: a removal that has ended has begun its operation.
-        self.reap_removal();
+        if let Some(ended) = self.removal.try_join_next() {
+            self.end_removal(ended);
+        }
         let cluster = self.region.cluster(&self.key)?;
         // Another operation has the cluster: it may add or remove nodes itself.
         if cluster.is_busy() {
@@ -61,6 +93,7 @@ impl Scanner {
         let client = kubernetes.client.clone().without_managed_fields();
         let vms = self.region.vms(&cluster);
         let mut observation = Observation::read(self.region.catalogue, &cluster, vms, &client).await?;
+        observation.shift(kubernetes.offset);
         if self.release_abandoned_nodes(&kubernetes, &observation).await? {
             return Ok(());
         }
@@ -90,6 +123,9 @@ impl Scanner {
         if self.region.cluster(&self.key)?.pools != cluster.pools {
             return Ok(());
         }
+        if matches!(plan.action, Action::None | Action::Halt) && self.removal.is_empty() {
+            self.quiet_time = self.planner.quiet_time(&observation);
+        }
         match plan.action {
             Action::None => {}
             Action::Halt => self.log("ClusterUnhealthy: too many nodes are not ready, so no pool grows or shrinks"),
@@ -100,12 +136,11 @@ impl Scanner {
         self.mark_unneeded_nodes(&kubernetes, &observation).await
     }
 
-    fn reap_removal(&mut self) {
-        let Some(ended) = self.removal.try_join_next() else { return };
+    fn end_removal(&mut self, ended: Result<ArmResult<()>, JoinError>) {
         let departed = std::mem::take(&mut self.departing);
         if let Err(error) = ended.unwrap_or_else(|error| Err(ArmError::internal(error.to_string()))) {
             self.log(&format!("ScaleDownFailed: {}", error.message));
-            self.planner.failed = Some(Instant::now());
+            self.planner.failed = Some(self.now());
             // Other nodes get their turn before these are tried again.
             self.planner.unneeded.retain(|name, _| !departed.contains(name));
         }
@@ -117,7 +152,7 @@ impl Scanner {
         let mut has_released = false;
         for (name, node) in observation.nodes.iter().chain(&observation.deallocated) {
             if node.has_taint(TO_BE_DELETED) && !self.departing.contains(name) {
-                taints::set(&kubernetes.client, name, TO_BE_DELETED, false).await?;
+                taints::set(kubernetes, name, TO_BE_DELETED, false).await?;
                 has_released = true;
             }
         }
@@ -135,7 +170,7 @@ impl Scanner {
         }
         outdated.truncate(MAX_SOFT_TAINTS);
         for name in outdated {
-            taints::set(&kubernetes.client, name, DELETION_CANDIDATE, is_unneeded(name)).await?;
+            taints::set(kubernetes, name, DELETION_CANDIDATE, is_unneeded(name)).await?;
         }
         Ok(())
     }
@@ -162,7 +197,7 @@ impl Scanner {
                 self.region.check_quota(&self.key, cluster)
             });
             begun.await?;
-            self.planner.added = Some(Instant::now());
+            self.planner.added = Some(self.now());
             let growth = format!("agent pool {pool} grows by {count} nodes");
             self.log(&format!("ScaleUp: {} pending pods, {growth}", pods.len()));
             growths.push(growth);
@@ -187,7 +222,7 @@ impl Scanner {
             self.region.check_quota(&self.key, cluster)
         });
         begun.await?;
-        self.planner.added = Some(Instant::now());
+        self.planner.added = Some(self.now());
         self.log(&format!("ScaleUp: {count} nodes of the size {} are provisioned", size.name));
         status::scaled_up(kubernetes, pods, &format!("agent pool {pool} grows by {count} nodes")).await;
         Ok(())
@@ -198,7 +233,7 @@ impl Scanner {
             self.log(&format!("ScaleDown: removing node {name} of agent pool {pool}"));
         }
         self.departing = departures.iter().map(|departure| departure.name.clone()).collect();
-        self.planner.deleted = Some(Instant::now());
+        self.planner.deleted = Some(self.now());
         let removal = Removal {
             region: self.region.clone(),
             key: self.key.clone(),
@@ -218,7 +253,7 @@ impl Scanner {
         for (name, node) in &objects::list_nodes(&kubernetes.client).await? {
             for key in [TO_BE_DELETED, DELETION_CANDIDATE] {
                 if node.has_taint(key) {
-                    taints::set(&kubernetes.client, name, key, false).await?;
+                    taints::set(&kubernetes, name, key, false).await?;
                 }
             }
         }

@@ -85,6 +85,7 @@ pub async fn simulate(region: &Arc<Region>, cluster: &Cluster, change: &Value) -
     let kubernetes =
         kubernetes.ok_or_else(|| ArmError::conflict("OperationNotAllowed", "The cluster does not run."))?;
     let mut observation = Observation::read(region.catalogue, cluster, region.vms(cluster), &kubernetes.client).await?;
+    observation.shift(kubernetes.offset);
     observation.read_workloads(&kubernetes.client).await?;
 
     let region = region.clone();

@@ -3,11 +3,11 @@
 use std::time::UNIX_EPOCH;
 
 use kelson_objects::core::{Node, Taint};
-use kelson_wire::kube::{Client, Gvr, PatchKind};
+use kelson_wire::kube::{Gvr, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::cluster::kubernetes::{failed, unless_absent};
+use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::error::ArmResult;
 
 /// Taint of a node that is being drained. The node is cordoned for as long as it has it.
@@ -18,7 +18,8 @@ pub const DELETION_CANDIDATE: &str = "DeletionCandidateOfClusterAutoscaler";
 const MAX_ATTEMPTS: usize = 5;
 
 /// Adds or removes one of the two taints. A node that is gone is no error.
-pub async fn set(client: &Client, node: &str, key: &str, is_wanted: bool) -> ArmResult<()> {
+pub async fn set(kubernetes: &Kubernetes, node: &str, key: &str, is_wanted: bool) -> ArmResult<()> {
+    let client = &kubernetes.client;
     let mut attempts = 1;
     loop {
         let found: Node = match client.get(&Gvr::NODES, "", node).await {
@@ -32,7 +33,7 @@ pub async fn set(client: &Client, node: &str, key: &str, is_wanted: bool) -> Arm
         let mut taints: Vec<Taint> = found.spec().taints().iter().filter(|taint| taint.key() != key).cloned().collect();
         if is_wanted {
             let effect = if key == TO_BE_DELETED { "NoSchedule" } else { "PreferNoSchedule" };
-            let since = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string();
+            let since = kubernetes.now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().to_string();
             taints.push(json!({"key": key, "value": since, "effect": effect}).into());
         }
 

@@ -55,6 +55,23 @@ impl Invoice {
         self.lines.iter().map(|line| line.amount).chain(reservations).sum()
     }
 
+    /// Adds usage lines of the same period.
+    pub(crate) fn add_lines(&mut self, lines: Vec<InvoiceLine>) {
+        for line in lines {
+            let key = (&line.owner, &line.region, &line.meter);
+            match self.lines.binary_search_by(|known| (&known.owner, &known.region, &known.meter).cmp(&key)) {
+                Ok(place) => {
+                    let known = &mut self.lines[place];
+                    known.seconds += line.seconds;
+                    known.covered_seconds += line.covered_seconds;
+                    known.amount += line.amount;
+                    known.is_priced &= line.is_priced;
+                }
+                Err(place) => self.lines.insert(place, line),
+            }
+        }
+    }
+
     /// Sums of the usage lines by any key: cluster, pool, the value of a tag.
     pub fn by<K: Ord>(&self, key: impl Fn(&InvoiceLine) -> K) -> BTreeMap<K, Amount> {
         let mut sums = BTreeMap::new();

@@ -25,7 +25,7 @@ impl Event<'_> {
 
     /// Records it for an object of the core group. A failure is only logged: no operation depends on an event.
     pub async fn record(self, kubernetes: &Kubernetes, kind: &str, object: &ObjectMeta) {
-        let now = timestamp::now();
+        let now = timestamp::format(kubernetes.now());
         let event = json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{}.{}", self.source, random_guid())},
             "involvedObject": {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -31,6 +32,8 @@ const TAINT_ATTEMPTS: usize = 5;
 pub struct Kubernetes {
     pub client: Client,
     transport: Arc<dyn Transport>,
+    /// How far the cluster's clock was ahead when this client was made.
+    pub(crate) offset: Duration,
 }
 
 /// A Node, in the part that matters here.
@@ -143,7 +146,12 @@ impl Kubernetes {
 
     /// A client that reaches its cluster in any way.
     pub fn with_transport(transport: Arc<dyn Transport>) -> Kubernetes {
-        Kubernetes { client: Client::new(transport.clone(), "kelson-cloud"), transport }
+        Kubernetes { client: Client::new(transport.clone(), "kelson-cloud"), transport, offset: Duration::ZERO }
+    }
+
+    /// The time for the cluster's objects.
+    pub(crate) fn now(&self) -> SystemTime {
+        SystemTime::now() + self.offset
     }
 
     /// Metrics of an API server, in the Prometheus text format.

@@ -41,7 +41,7 @@ impl Kubernetes {
         let condition = json!({
             "type": "Ready", "status": "Unknown", "reason": "NodeStatusUnknown",
             "message": "Kubelet stopped posting node status.",
-            "lastTransitionTime": timestamp::now(),
+            "lastTransitionTime": timestamp::format(self.now()),
         });
         let patch = json!({"status": {"conditions": [condition]}});
         let patched = self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "status", PatchKind::Strategic, &patch);

@@ -14,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures_util::future::BoxFuture;
 use kelson_objects::Object;
 use kelson_objects::core::{Event, Node, Pod};
+use kelson_wire::clock;
 use kelson_wire::kube::{Cache, Client, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -156,6 +157,8 @@ impl Keyed for EventView {
     }
 }
 
+const TICKS_PER_MILLISECOND: Ticks = 10_000;
+
 /// The current time.
 pub fn now() -> Ticks {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -254,7 +257,12 @@ fn parse(cluster: &Cluster, content: Content, line: &str) -> Vec<Record> {
         }
         Content::Containers => {
             let line: Option<ContainerLine> = serde_json::from_str(line).ok();
-            line.map(|line| cluster.container_line(&line).to_vec()).unwrap_or_default()
+            let Some(mut line) = line else { return Vec::new() };
+            // Rows have the machine's time, also where the cluster's clock is ahead.
+            if clock::is_held() || !clock::offset().is_zero() {
+                line.time = line.time.min((now() / TICKS_PER_MILLISECOND).unsigned_abs());
+            }
+            cluster.container_line(&line).to_vec()
         }
         Content::Audit => {
             let Ok(event) = serde_json::from_str::<Json>(line) else { return Vec::new() };

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::BoxFuture;
 use kelson_objects::documents::PartialObjectMetadata;
-use kelson_wire::kube::{ApiError, Client, PatchKind};
+use kelson_wire::kube::{ApiError, Client, Kubeconfig, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -49,7 +49,13 @@ impl Region {
     /// A client of a cluster, if its control plane runs.
     pub(crate) fn kubernetes(&self, cluster: &Cluster) -> ArmResult<Option<Kubernetes>> {
         let credentials = self.host.internal_credentials(&cluster.uid);
-        credentials.map(|credentials| self.host.connect(&credentials).map_err(host_failed)).transpose()
+        credentials.map(|credentials| self.connect(cluster, &credentials)).transpose()
+    }
+
+    fn connect(&self, cluster: &Cluster, credentials: &Kubeconfig) -> ArmResult<Kubernetes> {
+        let mut kubernetes = self.host.connect(credentials).map_err(host_failed)?;
+        kubernetes.offset = self.clock_offset(&cluster.uid);
+        Ok(kubernetes)
     }
 
     /// The control plane that a record asks for.
@@ -99,7 +105,7 @@ impl Region {
             if cluster.version != wanted.version {
                 self.change_cluster(key, |cluster| cluster.version = wanted.version.clone()).await?;
             }
-            self.host.connect(&credentials).map_err(host_failed)
+            self.connect(&cluster, &credentials)
         })
     }
 

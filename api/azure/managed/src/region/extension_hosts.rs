@@ -1,5 +1,6 @@
-//! What the region needs of the machine for backups, restores and forks, sleep, and test clusters.
+//! What the region needs of the machine for backups, restores and forks, sleep, clocks, and test clusters.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::host::{ControlPlane, HostError};
@@ -58,6 +59,31 @@ pub trait SleepHost: Send + Sync {
 
     /// Returns when a client has connected to a sleeping cluster since the last return.
     async fn client_waits(&self);
+}
+
+/// Moves the clocks of clusters. Times are those of the cluster, in milliseconds since 1970.
+#[async_trait::async_trait]
+pub trait ClockHost: Send + Sync {
+    /// How far the clock of a cluster is ahead of the machine's, also while it has no process. A fork begins with the
+    /// offset of its source.
+    fn offset(&self, uid: &str) -> Duration;
+
+    /// Holds the clock. With a `limit`, moves it to the cluster's next timer, or to the limit if that comes first.
+    /// Returns the time when the cluster has done what is due.
+    async fn step(&self, uid: &str, limit: Option<u64>) -> Result<u64, HostError>;
+
+    /// Lets the clock run, if it is held. Returns the counts since it was held.
+    async fn release(&self, uid: &str) -> Result<StepCounts, HostError>;
+}
+
+/// Numbers of steps of a clock.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct StepCounts {
+    /// By the name of the timer that they ended at.
+    pub stops: BTreeMap<String, u64>,
+    /// By the name of the work that did not come to rest in them.
+    pub unsettled: BTreeMap<String, u64>,
 }
 
 /// Runs test clusters. Each error names the setting, or what the machine lacks.

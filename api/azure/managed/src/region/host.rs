@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use kelson_wire::kube::Kubeconfig;
 use serde::{Deserialize, Serialize};
 
-use super::extension_hosts::{BackupHost, SleepHost, TestClusterHost};
+use super::extension_hosts::{BackupHost, ClockHost, SleepHost, TestClusterHost};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{AuthorizedRanges, Rotations};
 use crate::pool::{NodeSpec, RealVmPlan, SimulatedVm};
@@ -144,6 +144,11 @@ pub trait Host: Send + Sync + 'static {
 
     /// Its sleeping clusters, if it can wake them.
     fn sleep_host(&self) -> Option<&dyn SleepHost> {
+        None
+    }
+
+    /// The clocks of its clusters, if it can advance them.
+    fn clock_host(&self) -> Option<&dyn ClockHost> {
         None
     }
 

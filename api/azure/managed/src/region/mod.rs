@@ -43,6 +43,7 @@ use kelson_wire::store::{Store, StoreError};
 use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 
+use crate::advance::state::Advances;
 use crate::catalogue::Catalogue;
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::error::ArmError;
@@ -59,7 +60,7 @@ pub use async_trait::async_trait;
 pub(crate) use authorization::GROUPS;
 pub use clock::now;
 pub(crate) use control_plane::host_failed;
-pub use extension_hosts::{BackupHost, PortUse, SleepHost, TestClusterHost};
+pub use extension_hosts::{BackupHost, ClockHost, PortUse, SleepHost, StepCounts, TestClusterHost};
 pub use group::Group;
 pub use host::{ControlPlane, Host, HostError, ReviewService};
 pub use operation::{Operation, OperationKind, OperationStatus, Target};
@@ -102,6 +103,7 @@ pub struct Region {
     /// What clusters used and use, by id.
     usage: RecordTable<UsageRecord>,
     pub(crate) clock: RegionClock,
+    pub(crate) advances: Advances,
     pub(crate) login: Login,
     pub(crate) catalogue: &'static Catalogue,
     pub(crate) host: Arc<dyn Host>,
@@ -166,6 +168,7 @@ impl Region {
                 operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
                 usage,
                 clock: RegionClock::open(store, last_use).await?,
+                advances: Advances::default(),
                 login: Login::new(identity, &config.url),
                 catalogue: Catalogue::embedded(),
                 host,

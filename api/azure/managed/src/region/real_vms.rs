@@ -63,6 +63,12 @@ impl Region {
             has_new_real |= record.is_real && earlier.is_none();
         }
         check_machines(cluster, before)?;
+        let is_ahead = |uid: &str| self.advances.is_in_progress(uid) || !self.clock_offset(uid).is_zero();
+        if has_new_real && before.is_some_and(|before| is_ahead(&before.uid)) {
+            let message = "The clock of this cluster is ahead, and real nodes have the machine's clock. Add simulated \
+                           VMs, or use a new cluster.";
+            return Err(ArmError::conflict("OperationNotAllowed", message));
+        }
         if cluster.has_real_vms() && cluster.app_routing().is_some() {
             let message = "Application routing is not supported with real VMs, because no controller of it would route \
                            requests. Install an ingress controller.";

@@ -185,11 +185,16 @@ impl Region {
         self.sleep_host()?;
         let check = |cluster: &Cluster| obstacle(cluster).map_or(Ok(()), |why| Err(refused(cluster, why)));
         check(cluster)?;
+        if self.advances.is_in_progress(&cluster.uid) {
+            return Err(refused(cluster, "its clock is advancing"));
+        }
         let key = cluster.key();
         let since = now();
         let kubernetes = self.kubernetes(cluster)?.ok_or_else(|| refused(cluster, "it is not running yet"))?;
-        let next_run = kubernetes.next_cron_run(i64::try_from(since / 1000).unwrap_or(0)).await?;
-        let next_run = next_run.map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
+        let offset = u64::try_from(kubernetes.offset.as_millis()).unwrap_or(0);
+        let next_run = kubernetes.next_cron_run(i64::try_from((since + offset) / 1000).unwrap_or(0)).await?;
+        let next_run =
+            next_run.map(|seconds| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000).saturating_sub(offset));
         if min_idle.is_some()
             && (next_run.is_some_and(|at| at < since + MIN_SLEEP) || kubernetes.has_active_job().await?)
         {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use kelson_common::clock::SAVE_INTERVAL;
 use serde_json::{Value, json};
 
-use super::usage_record::{UsageRecord, seconds};
+use super::usage_record::{Shift, UsageRecord, offset_seconds, seconds};
 use super::{Region, now};
+use crate::backup::format_time;
 use crate::billing::{Amount, Invoice, Lifetime, Owner, Period, Resource, Timestamp, invoice, split_cents};
 use crate::catalogue::{Os, OsDisk};
 use crate::cluster::Cluster;
@@ -24,21 +25,59 @@ impl Region {
     pub(crate) async fn record_usage(&self, cluster: &Cluster, is_gone: bool) -> ArmResult<()> {
         let uses = if is_gone { BTreeMap::new() } else { self.uses(cluster) };
         let prefix = format!("{}/", cluster.uid);
+        let offset = offset_seconds(self.clock_offset(&cluster.uid));
         for (id, record) in self.usage.list(&prefix) {
             let lifetime = &record.lifetime;
             if lifetime.end.is_none() && !uses.contains_key(&id) {
                 // A tier ends where the next one begins.
                 let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !is_gone && !cluster.stopped;
                 let end = if is_tier && cluster.tier_since > cluster.started { cluster.tier_since } else { now() };
-                self.usage.update(&id, |record| record.end(seconds(end), &self.clock)).await?;
+                let ended = self.usage.update(&id, |record| {
+                    if let Some(shift) = &mut record.shift {
+                        shift.end_offset = offset;
+                    }
+                    record.end(seconds(end), &self.clock);
+                });
+                ended.await?;
             }
         }
         for (id, lifetime) in uses {
             if self.usage.get(&id).is_none() {
-                self.usage.put(&id, UsageRecord::begun(lifetime, &self.clock)).await?;
+                let mut record = UsageRecord::begun(lifetime, &self.clock);
+                record.shift = (offset > 0).then_some(Shift { begin_offset: offset, ..Shift::default() });
+                self.usage.put(&id, record).await?;
             }
         }
         Ok(())
+    }
+
+    /// Bills what a cluster uses by its own clock from `time` on, in milliseconds. It comes before the first step.
+    pub(crate) async fn shift_usage(&self, uid: &str, time: u64) -> ArmResult<()> {
+        let shift = Shift { since: seconds(time), ..Shift::default() };
+        for (id, record) in self.usage.list(&format!("{uid}/")) {
+            if record.lifetime.end.is_none() && record.shift.is_none() {
+                self.usage.update(&id, |record| record.shift = Some(shift)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The uses that are billed by the clocks of their clusters. Those that last end at their cluster's present time,
+    /// or at `forecast` if that is later.
+    fn shifted_uses(&self, prefix: &str, forecast: Timestamp) -> Vec<Lifetime> {
+        let mut uses: Vec<Lifetime> =
+            self.usage.list(prefix).iter().filter_map(|(_, record)| record.shifted()).collect();
+        for lifetime in &mut uses {
+            let uid = lifetime.id.split('/').next().unwrap_or_default();
+            lifetime.end.get_or_insert_with(|| seconds(self.cluster_time(uid)).max(forecast));
+        }
+        uses
+    }
+
+    /// What an advanced cluster costs between two of its own times, in milliseconds.
+    pub(crate) fn cost_between(&self, uid: &str, from: u64, to: u64) -> Amount {
+        let period = Period { from: seconds(from), to: seconds(to) };
+        invoice(self.catalogue, &self.shifted_uses(&format!("{uid}/"), 0), &[], period, period.to).total()
     }
 
     /// What a cluster uses, by id. A VM that is started again has another id.
@@ -120,7 +159,8 @@ impl Region {
     pub(crate) async fn review_usage(&self) -> ArmResult<()> {
         let oldest = seconds(self.clock.earliest()) - RETENTION;
         for (id, record) in self.usage.list("") {
-            if record.lifetime.end.is_some_and(|end| end < oldest) {
+            let offset = record.shift.map_or(0, |shift| shift.end_offset);
+            if record.lifetime.end.is_some_and(|end| end + offset < oldest) {
                 self.usage.delete(&id).await?;
             } else if record.is_in_doubt() && self.clock.is_trusted() {
                 self.usage.update(&id, |record| record.settle(&self.clock)).await?;
@@ -136,10 +176,19 @@ impl Region {
     pub fn invoice(&self, month: &str, is_forecast: bool) -> ArmResult<Value> {
         let period = Period::parse_month(month).map_err(|why| ArmError::parameter("month", why))?;
         let until = if is_forecast { period.to } else { seconds(now()) };
-        let usage = self.usage.list("");
-        let lifetimes = usage.iter().map(|(_, record)| &record.lifetime);
-        let invoice = invoice(self.catalogue, lifetimes, &self.reservations(), period, until);
-        Ok(document(month, &invoice))
+        let lifetimes: Vec<Lifetime> = self.usage.list("").iter().map(|(_, record)| record.unshifted()).collect();
+        let mut whole = invoice(self.catalogue, &lifetimes, &self.reservations(), period, until);
+
+        // Advanced clusters get no reservations: they would take hours that other clusters have yet to reach.
+        let shifted = self.shifted_uses("", if is_forecast { period.to } else { 0 });
+        whole.add_lines(invoice(self.catalogue, &shifted, &[], period, period.to).lines);
+
+        let mut document = document(month, &whole);
+        let last = shifted.iter().filter_map(|lifetime| lifetime.end).max();
+        if let Some(last) = last.filter(|last| *last > period.to.max(seconds(now()))) {
+            document["advancedUntil"] = format_time(last.unsigned_abs() * 1_000_000).into();
+        }
+        Ok(document)
     }
 }
 

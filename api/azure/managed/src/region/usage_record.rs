@@ -1,5 +1,7 @@
 //! A stored lifetime. A time from a clock that is in doubt has an estimate beside it, until the doubt ends.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use super::clock::{RegionClock, now};
@@ -20,6 +22,25 @@ pub(super) struct UsageRecord {
     estimated_begin: Option<Timestamp>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimated_end: Option<Timestamp>,
+    /// Only in a cluster whose clock was advanced. The other fields always have the machine's time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shift: Option<Shift>,
+}
+
+/// The part of a use that is billed by the clock of its cluster. Offsets of that clock are in seconds.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Shift {
+    /// The part begins at this time of the machine, or with the use if that is later.
+    pub since: Timestamp,
+    pub begin_offset: Timestamp,
+    /// It counts when the use has ended.
+    pub end_offset: Timestamp,
+}
+
+/// An offset in seconds. It is rounded up, so that a use lasts at least until the cluster's present second.
+pub(super) fn offset_seconds(offset: Duration) -> Timestamp {
+    Timestamp::try_from(offset.as_millis().div_ceil(1000)).unwrap_or(0)
 }
 
 /// The time to record for an event that has just happened at `time` by the wall clock, and its estimate.
@@ -38,7 +59,7 @@ impl UsageRecord {
     /// The record of a use that has just begun.
     pub fn begun(lifetime: Lifetime, clock: &RegionClock) -> UsageRecord {
         let (begin, estimated_begin) = checked(lifetime.begin, clock);
-        UsageRecord { lifetime: Lifetime { begin, ..lifetime }, estimated_begin, estimated_end: None }
+        UsageRecord { lifetime: Lifetime { begin, ..lifetime }, estimated_begin, estimated_end: None, shift: None }
     }
 
     /// Ends the use, unless it has ended.
@@ -49,6 +70,20 @@ impl UsageRecord {
             self.lifetime.end = Some(end.max(self.lifetime.begin));
             self.estimated_end = estimated_end;
         }
+    }
+
+    /// The part of the use before the first advance of its cluster.
+    pub fn unshifted(&self) -> Lifetime {
+        let end = self.lifetime.end.into_iter().chain(self.shift.map(|shift| shift.since)).min();
+        Lifetime { end, ..self.lifetime.clone() }
+    }
+
+    /// The rest of it, in the time of its cluster.
+    pub fn shifted(&self) -> Option<Lifetime> {
+        let shift = self.shift?;
+        let begin = self.lifetime.begin.max(shift.since) + shift.begin_offset;
+        let end = self.lifetime.end.map(|end| end + shift.end_offset);
+        Some(Lifetime { begin, end, ..self.lifetime.clone() })
     }
 
     pub fn is_in_doubt(&self) -> bool {

@@ -1,4 +1,4 @@
-//! The backups and the sleep of managed clusters.
+//! The backups, the clocks and the sleep of managed clusters.
 
 use std::collections::HashSet;
 
@@ -23,6 +23,11 @@ impl Clusters<'_> {
         let method = if has_change { Method::PUT } else { Method::GET };
         let body = json!({"properties": change});
         self.call(method, name, "backupPolicies/default", has_change.then_some(&body)).await
+    }
+
+    /// The resource `clocks/default` of a cluster. `None` without the cluster, and in a region of an earlier release.
+    pub async fn clock(&self, name: &str) -> Result<Option<Value>> {
+        self.session.client.find(&format!("{}/clocks/default", self.path(name))).await
     }
 
     /// Gives the documents of sleeping clusters the power state `Sleeping`, which the API of AKS does not have.

@@ -76,6 +76,26 @@ impl Clusters<'_> {
         bail!("there is no cluster {name} in the resource group {}{hint}", self.group)
     }
 
+    /// The document of the cluster that the current context leads to, or else of the only one. Without `is_of_group` it
+    /// can be in any resource group.
+    pub async fn current(&self, is_of_group: bool, search: &SearchPath) -> Result<Value> {
+        let mut all = if is_of_group { self.list().await? } else { self.session.client.all_clusters().await? };
+        let authority = search.rest_config(None, None).ok().map(|context| context.config.certificate_authority);
+        let is_current = |cluster: &ManagedCluster| {
+            let own =
+                self.folder(cluster).ok().and_then(|folder| Kubeconfig::load(&folder.join(ADMIN_KUBECONFIG)).ok());
+            own.is_some_and(|own| Some(own.certificate_authority) == authority)
+        };
+        let clusters = ManagedCluster::of_slice(&all);
+        if let Some(place) = clusters.iter().position(is_current).or((all.len() == 1).then_some(0)) {
+            return Ok(all.swap_remove(place));
+        }
+
+        ensure!(!all.is_empty(), "there is no cluster: create one with `kelson cluster create`");
+        let names: Vec<&str> = clusters.iter().map(ManagedCluster::name).collect();
+        bail!("the current context is none of the clusters; name one: {}", names.join(", "))
+    }
+
     async fn document(&self, name: &str) -> Result<ManagedCluster> {
         self.get(name).await.map(ManagedCluster::from)
     }

@@ -1,7 +1,8 @@
-//! Paths of a managed cluster that Azure does not have: backups, restores, forks and sleep.
+//! Paths of a managed cluster that Azure does not have: backups, restores, forks, sleep and its clock.
 
 mod backups;
 mod body;
+mod clock;
 mod forks;
 mod sleep;
 
@@ -15,7 +16,20 @@ pub use sleep::list as sleeping_clusters;
 
 /// Whether a path below a cluster is one of these.
 pub fn serves(path: &[&str]) -> bool {
-    let own = ["backups", "backuppolicies", "restore", "fork", "upload", "import", "sleeppolicies", "sleep", "wake"];
+    let own = [
+        "backups",
+        "backuppolicies",
+        "restore",
+        "fork",
+        "upload",
+        "import",
+        "sleeppolicies",
+        "sleep",
+        "wake",
+        "clocks",
+        "advance",
+        "abortadvance",
+    ];
     path.first().is_some_and(|first| own.contains(first))
 }
 
@@ -36,6 +50,9 @@ pub async fn route(region: &Arc<Region>, request: &Request, key: &str, path: &[&
         ("GET", ["sleeppolicies", "default"]) => Ok(Reply::ok(sleep::document(&*existing()?))),
         ("PUT", ["sleeppolicies", "default"]) => sleep::set_policy(region, request, &*existing()?).await,
         ("POST", [action @ ("sleep" | "wake")]) => sleep::change(region, &*existing()?, *action == "sleep").await,
+        ("GET", ["clocks", "default"]) => Ok(clock::get(region, &*existing()?)),
+        ("POST", ["advance"]) => clock::advance(region, request, &*existing()?),
+        ("POST", ["abortadvance"]) => Ok(clock::abort(region, &*existing()?)),
         _ => Err(no_such_path(request)),
     }
 }

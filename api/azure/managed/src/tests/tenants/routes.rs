@@ -11,7 +11,7 @@ const BELOW_CLUSTER: &str = "start stop abort rotateClusterCertificates rotateSe
     agentPools/work agentPools/work/machines agentPools/work/machines/a agentPools/work/upgradeProfiles/default \
     agentPools/work/upgradeNodeImageVersion agentPools/work/rollback agentPools/work/abort \
     agentPools/work/deleteMachines backups backups/a backupPolicies/default restore fork upload import \
-    sleepPolicies/default sleep wake";
+    sleepPolicies/default sleep wake clocks/default advance abortAdvance";
 const BELOW_GROUP: &str = "resources moveResources deployments/d/operations \
     providers/Microsoft.Resources/deployments providers/Microsoft.Resources/deployments/d \
     providers/Microsoft.Resources/deployments/d/validate providers/Microsoft.Resources/deployments/d/whatIf \

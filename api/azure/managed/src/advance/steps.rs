@@ -1,0 +1,194 @@
+//! Takes the clock of a cluster from one timer or scan of the autoscaler to the next.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+
+use super::state::Advance;
+use crate::autoscaler;
+use crate::cluster::Cluster;
+use crate::error::{ArmError, ArmResult};
+use crate::guid::random_guid;
+use crate::region::{ClockHost, Region, host_failed, now};
+
+/// Largest offset of a clock. Times in nanoseconds since 1970 overflow in 2262.
+const MAX_OFFSET: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+/// Time between two looks at a cluster that cannot take a step.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Longest time for which a failing step is repeated. A process that has ended is restarted within it.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// Component of these lines in the logs of a cluster.
+const COMPONENT: &str = "cloud-controller-manager";
+/// Name of the scans among the timers.
+const SCANS: &str = "cluster-autoscaler";
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn refused(cluster: &Cluster, why: &str) -> ArmError {
+    ArmError::conflict("OperationNotAllowed", format!("The clock of {} cannot advance: {why}.", cluster.name))
+}
+
+/// Refuses a cluster whose clock cannot take a step.
+fn check(cluster: &Cluster) -> ArmResult<()> {
+    let why = if cluster.deleting {
+        "the cluster is being deleted"
+    } else if cluster.stopped {
+        "the cluster is stopped. Start it first"
+    } else if cluster.has_real_vms() {
+        "real nodes have the machine's clock. Advance a fork of it, whose nodes are simulated"
+    } else if cluster.members() > 1 {
+        "its control plane has several members. Change its tier to Free, or advance a fork of it"
+    } else {
+        return Ok(());
+    };
+    Err(refused(cluster, why))
+}
+
+impl Region {
+    /// How far the clock of a cluster is ahead of the machine's.
+    pub(crate) fn clock_offset(&self, uid: &str) -> Duration {
+        self.host.clock_host().map_or(Duration::ZERO, |host| host.offset(uid))
+    }
+
+    /// The time of a cluster, in milliseconds since 1970.
+    pub(crate) fn cluster_time(&self, uid: &str) -> u64 {
+        now().saturating_add(milliseconds(self.clock_offset(uid)))
+    }
+
+    fn clock_host(&self) -> ArmResult<&dyn ClockHost> {
+        self.host.clock_host().ok_or_else(|| ArmError::bad("OperationNotAllowed", "No clock of this region advances."))
+    }
+
+    /// Begins to advance the clock of a cluster in the background.
+    pub(crate) fn begin_advance(self: &Arc<Region>, cluster: &Cluster, duration: Duration) -> ArmResult<()> {
+        self.clock_host()?;
+        check(cluster)?;
+        if cluster.version.is_empty() {
+            // A fork has its offset only then.
+            return Err(refused(cluster, "the cluster is being created. Wait for that"));
+        }
+        if self.clock_offset(&cluster.uid).saturating_add(duration) > MAX_OFFSET {
+            return Err(refused(cluster, "it would be more than 100 years ahead. Choose a shorter duration"));
+        }
+
+        let from = self.cluster_time(&cluster.uid);
+        let advance = Advance { id: random_guid(), from, to: from + milliseconds(duration), ..Advance::default() };
+        if !self.advances.begin(&cluster.uid, advance.clone()) {
+            return Err(refused(cluster, "another advance is in progress. Wait for it, or abort it"));
+        }
+
+        let region = self.clone();
+        let uid = cluster.uid.clone();
+        let stepper = Stepper { region, key: cluster.key(), uid, advance, settled: None, last_scan: 0, next_scan: 0 };
+        tokio::spawn(stepper.run().boxed());
+        Ok(())
+    }
+}
+
+/// One advance. Times are those of the cluster, in milliseconds since 1970.
+struct Stepper {
+    region: Arc<Region>,
+    key: String,
+    uid: String,
+    advance: Advance,
+    /// The time at which the cluster is at rest with a held clock; `None` after work of the region.
+    settled: Option<u64>,
+    last_scan: u64,
+    next_scan: u64,
+}
+
+impl Stepper {
+    async fn run(mut self) {
+        let stepped = self.take_steps().await;
+        let is_complete = stepped.is_ok();
+        let result = stepped.and(self.release().await);
+
+        let region = &self.region;
+        let to = self.advance.to;
+        let reached = if is_complete { to } else { region.cluster_time(&self.uid).min(to) };
+        let seconds = reached.saturating_sub(self.advance.from) / 1000;
+        let why = result.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
+        if self.cluster().is_ok_and(|cluster| !cluster.deleting) {
+            region.host.log(&self.uid, COMPONENT, &format!("the clock has advanced by {seconds} s{why}"));
+        }
+        region.advances.update(&self.uid, |advance| advance.end = Some((reached, result)));
+    }
+
+    /// A new cluster may have taken the name.
+    fn cluster(&self) -> ArmResult<Arc<Cluster>> {
+        let cluster = self.region.clusters.get(&self.key).filter(|cluster| cluster.uid == self.uid);
+        cluster.ok_or_else(|| ArmError::conflict("OperationNotAllowed", "The cluster was deleted."))
+    }
+
+    async fn release(&mut self) -> ArmResult<()> {
+        self.settled = None;
+        let counts = self.region.clock_host()?.release(&self.uid).await.map_err(host_failed)?;
+        self.region.advances.update(&self.uid, |advance| {
+            for (sums, counts) in [(&mut advance.stops, counts.stops), (&mut advance.unsettled, counts.unsettled)] {
+                counts.into_iter().for_each(|(name, count)| *sums.entry(name).or_default() += count);
+            }
+        });
+        Ok(())
+    }
+
+    async fn take_steps(&mut self) -> ArmResult<()> {
+        let mut failing_since = None;
+        while self.settled.is_none_or(|time| time < self.advance.to) {
+            if self.advance.cancel.is_cancelled() {
+                return Err(ArmError::conflict("OperationCanceled", "The advance was aborted."));
+            }
+            let cluster = self.cluster()?;
+            check(&cluster)?;
+
+            if !cluster.is_busy() {
+                let is_move = self.settled.is_some();
+                let Err(error) = self.step(&cluster).await else {
+                    failing_since = failing_since.filter(|_| !is_move);
+                    continue;
+                };
+                if failing_since.get_or_insert_with(Instant::now).elapsed() > RETRY_TIMEOUT {
+                    return Err(error);
+                }
+            }
+            // Operations and restarts need a running clock, and may change the cluster.
+            self.release().await?;
+            self.next_scan = 0;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Lets the cluster settle, or else has it scanned, or else moves its clock.
+    async fn step(&mut self, cluster: &Cluster) -> ArmResult<()> {
+        let region = &self.region;
+        let host = region.clock_host()?;
+        let Some(present) = self.settled.take() else {
+            region.wake(&self.key).await?;
+            self.settled = Some(host.step(&self.uid, None).await.map_err(host_failed)?);
+            return Ok(());
+        };
+
+        let interval = autoscaler::scan_interval(cluster).map(milliseconds);
+        let scan = interval.map_or(u64::MAX, |interval| self.next_scan.max(self.last_scan.saturating_add(interval)));
+        if scan <= present {
+            let quiet = region.advances.scan(&self.key).await;
+            let quiet = quiet.ok_or_else(|| ArmError::internal("The autoscaler has not started."))?;
+            self.last_scan = present;
+            self.next_scan = present.saturating_add(milliseconds(quiet));
+            region.advances.update(&self.uid, |advance| *advance.stops.entry(SCANS.into()).or_default() += 1);
+            return Ok(());
+        }
+
+        if host.offset(&self.uid).is_zero() {
+            region.shift_usage(&self.uid, self.advance.from).await?;
+        }
+        let reached = host.step(&self.uid, Some(scan.min(self.advance.to))).await.map_err(host_failed)?;
+        // The step has ended at the scan, or at a timer that may have changed the cluster.
+        self.next_scan = reached;
+        self.settled = Some(reached);
+        Ok(())
+    }
+}

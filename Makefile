@@ -219,6 +219,10 @@ fork-bench: PROFILE = dist
 fork-bench: compile ## time of a fork and of a wake, memory of 1,050 clusters: make fork-bench ARGS="--sleeping 100"
 	@python3 -B tests/suites/fork_bench.py "$(PROGRAM)" --folder "$(CACHE)" $(ARGS)
 
+.PHONY: advance-bench
+advance-bench: compile ## 30 days of 100 hourly CronJobs by `kelson cluster advance`: make advance-bench ARGS="--days 2"
+	@python3 -B tests/suites/advance.py "$(PROGRAM)" --folder "$(CACHE)" $(ARGS)
+
 .PHONY: real-vms
 real-vms: build peers ## managed clusters with real VMs through az, as root: make real-vms ARGS="--only upgrade"
 	@bash .ci/kubernetes "$(PEERS)" kubelet kube-proxy containerd containerd-shim-runc-v2 ctr coredns

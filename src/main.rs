@@ -161,6 +161,7 @@ fn start(cli: Cli) -> Result<()> {
     }
     let runtime = match cli.command {
         Command::Controllers(_) | Command::Scheduler(_) => runtime::for_clients(),
+        Command::CloudControlPlane | Command::CloudNodes(_) => kelson_bugfinder::time::runtime(),
         _ => tokio::runtime::Builder::new_multi_thread().enable_all().build(),
     };
     runtime::run(runtime.context("starting the runtime")?, async {

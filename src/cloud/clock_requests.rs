@@ -28,7 +28,7 @@ impl ClockRequest {
     }
 
     /// Carries the request out, and prints the response.
-    pub async fn respond(self, participant: &mut Participant) {
+    pub async fn respond(self, participant: &Participant) {
         let reply = match self {
             ClockRequest::Advance(request) => participant.handle(request).await,
             ClockRequest::Release(offset) => {

@@ -202,10 +202,10 @@ pub async fn run() -> Result<()> {
 
 /// Responds to the region's requests until the input ends.
 async fn serve(backups: &MemberBackups, node: &Node, input: &mut mpsc::Receiver<String>) {
-    let mut participant = Participant::control_plane();
+    let participant = Participant::control_plane();
     while let Some(line) = input.recv().await {
         match ClockRequest::parse(&line) {
-            Some(request) => request.respond(&mut participant).await,
+            Some(request) => request.respond(&participant).await,
             None => backups.respond(node, &line).await,
         }
     }

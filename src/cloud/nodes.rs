@@ -67,7 +67,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
     start_clock(folder)?;
     let (client, _) = client::connect(&folder.join(NODES_KUBECONFIG), "kelson-cloud-nodes")?;
     let client = client.with_field_manager("kubelet");
-    let mut participant = Participant::nodes(client.clone());
+    let participant = Participant::nodes(client.clone());
     let certificates = Certificates::existing(&folder.join("pki"))?;
     let specs: Vec<SimulatedVm> = serde_json::from_str(&first).context("list of VMs")?;
     let mut config = components::nodesim_config(0, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &certificates)?;
@@ -100,7 +100,7 @@ pub async fn run(folder: &Path, region: String, pods: &str) -> Result<()> {
                 println!("ready");
             }
             line = input.recv() => match line {
-                Some(line) if let Some(request) = ClockRequest::parse(&line) => request.respond(&mut participant).await,
+                Some(line) if let Some(request) = ClockRequest::parse(&line) => request.respond(&participant).await,
                 Some(line) => {
                     vms.apply(serde_json::from_str(&line).context("list of VMs")?, &handle).await?;
                     println!("ready");

@@ -14,6 +14,7 @@ mod portal;
 mod resources;
 mod sdk;
 mod terraform;
+mod time;
 mod upgrades;
 
 use std::path::PathBuf;

@@ -33,13 +33,14 @@ struct Hold {
     file: OffsetFile,
     /// `None` if it did not begin.
     advance: Option<Advance>,
+    /// Whether the last step has succeeded. If not, a process may have started again with the offset of the file.
+    is_intact: bool,
 }
 
 /// The way to the processes of a cluster. A time is in the file before any process has it.
 struct Link<'a> {
     processes: &'a Processes,
     file: &'a mut OffsetFile,
-    reading: &'a Mutex<Reading>,
 }
 
 fn ahead(time: SystemTime) -> Duration {
@@ -66,8 +67,6 @@ impl time::Processes for Link<'_> {
     async fn call(&mut self, to: Process, request: Request) -> Result<Reply, BoxError> {
         if let Some(time) = request.time() {
             self.file.raise(ahead(time))?;
-            let mut reading = self.reading.lock();
-            reading.held = reading.held.max(Some(time));
         }
         Ok(self.send(to, &ClockRequest::Advance(request)).await?)
     }
@@ -111,11 +110,11 @@ impl Machine {
         let has_one_member = processes.control_plane.as_ref().is_some_and(|plane| plane.members == 1);
         ensure!(has_one_member && processes.node_start.is_none(), "the cluster's processes are being changed");
 
-        let Hold { file, advance } = match &mut *hold {
+        let Hold { file, advance, is_intact } = match &mut *hold {
             Some(hold) => hold,
-            none => none.insert(Hold { file: OffsetFile::open(&self.folder(uid))?, advance: None }),
+            none => none.insert(Hold { file: OffsetFile::open(&self.folder(uid))?, advance: None, is_intact: true }),
         };
-        let mut link = Link { processes: &processes, file, reading: &clock.reading };
+        let mut link = Link { processes: &processes, file };
         let advance = match advance {
             Some(advance) => advance,
             none => none.insert(Advance::begin(&mut link).await.map_err(anyhow::Error::from_boxed)?),
@@ -124,6 +123,8 @@ impl Machine {
             Some(limit) => advance.step(&mut link, limit).await,
             None => advance.settle(&mut link).await,
         };
+        *is_intact = stepped.is_ok();
+        clock.reading.lock().held = Some(advance.now());
         stepped.map_err(anyhow::Error::from_boxed)?;
         Ok(advance.now())
     }
@@ -132,16 +133,18 @@ impl Machine {
         let clock = self.clock(uid)?;
         let mut hold = clock.hold.lock().await;
         let mut counts = StepCounts::default();
-        let Some(Hold { mut file, advance }) = hold.take() else { return Ok(counts) };
+        let Some(Hold { mut file, advance, is_intact }) = hold.take() else { return Ok(counts) };
         let running = self.running(uid);
         let processes = running.processes.lock().await;
-        let mut link = Link { processes: &processes, file: &mut file, reading: &clock.reading };
+        let mut link = Link { processes: &processes, file: &mut file };
 
         let mut ended = None;
         if let Some(mut advance) = advance {
             counts.stops = advance.summary().stops.clone();
             counts.unsettled = advance.summary().unsettled.clone();
-            ended = advance.end(&mut link).await.ok();
+            if is_intact {
+                ended = advance.end(&mut link).await.ok();
+            }
         }
         let offset = ended.unwrap_or(link.file.offset());
         if ended.is_none() {

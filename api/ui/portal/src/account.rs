@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use kelson_wire::kube::{ApiError, Transport};
@@ -36,6 +37,7 @@ pub struct ClusterAccount {
     readable: Mutex<HashMap<String, Instant>>,
     /// Distinguishes the cluster from others in `shared`.
     cluster: String,
+    clock_offset: AtomicI64,
     /// Only for the user that started the cluster: the store knows no users of the API server.
     pub store: Option<StoreAccess>,
     /// Begins the addresses of the cluster's pages.
@@ -74,6 +76,7 @@ impl ClusterAccount {
             own: Tables::default(),
             readable: Mutex::default(),
             cluster: address.server.into(),
+            clock_offset: AtomicI64::new(0),
             store,
             base: address.base.into(),
             resources: Mutex::default(),
@@ -83,6 +86,15 @@ impl ClusterAccount {
             samplers: Samplers::default(),
             unhealthy: Expiring::default(),
         })
+    }
+
+    /// Seconds that the cluster's clock is ahead of the portal's.
+    pub fn clock_offset(&self) -> i64 {
+        self.clock_offset.load(Ordering::Relaxed)
+    }
+
+    pub fn set_clock_offset(&self, seconds: i64) {
+        self.clock_offset.store(seconds, Ordering::Relaxed);
     }
 
     /// The resources that the API server serves, at most 10 s old.
@@ -121,10 +133,10 @@ impl ClusterAccount {
     pub async fn table(&self, resource: &Resource, namespace: &str) -> Arc<Table> {
         let path = resource.collection(namespace);
         match self.check_list(&path).await {
-            Ok(()) => self.shared.open(&self.api, &self.cluster, &path),
+            Ok(()) => self.shared.open(&self.api, &self.cluster, &path, self.clock_offset()),
             Err(error) if code(&error) == 403 => Arc::new(Table::refused(TableError::from(&error))),
             // It has the reason, and tries again.
-            Err(_) => self.own.open(&self.api, "", &path),
+            Err(_) => self.own.open(&self.api, "", &path, self.clock_offset()),
         }
     }
 

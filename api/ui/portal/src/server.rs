@@ -280,7 +280,8 @@ impl Visit {
             Ok(cluster) => {
                 let base = cluster_url(&group, &name);
                 let path = call.path[3..].to_vec();
-                self.cluster_page(cluster, Call { base, path, ..call }, url).await
+                let now = call.now + cluster.clock_offset();
+                self.cluster_page(cluster, Call { base, path, now, ..call }, url).await
             }
             Err(failure) => {
                 let request = RegionRequest { call, account };

@@ -185,7 +185,7 @@ impl Region {
 
         let mut document = document(month, &whole);
         let last = shifted.iter().filter_map(|lifetime| lifetime.end).max();
-        if let Some(last) = last.filter(|last| *last > period.to.max(seconds(now()))) {
+        if let Some(last) = last.filter(|last| *last > period.to && period.to > seconds(now())) {
             document["advancedUntil"] = format_time(last.unsigned_abs() * 1_000_000).into();
         }
         Ok(document)

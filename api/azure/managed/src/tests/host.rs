@@ -27,6 +27,9 @@ pub struct State {
     pub guarded: Option<&'static str>,
     pub refused_evictions: usize,
     pub port_use: Option<crate::region::PortUse>,
+    /// Offsets of the clocks by uid, and the time between two timers of a cluster, in milliseconds.
+    pub offsets: BTreeMap<String, u64>,
+    pub timer_interval: Option<u64>,
     /// By path.
     pub objects: BTreeMap<String, Value>,
     pub control_plane: Option<ControlPlane>,
@@ -132,6 +135,10 @@ impl Host for FakeHost {
         Some(self)
     }
 
+    fn clock_host(&self) -> Option<&dyn crate::region::ClockHost> {
+        Some(self)
+    }
+
     fn asks_for_reviews(&self) -> bool {
         true
     }
@@ -166,7 +173,8 @@ impl Host for FakeHost {
 
     async fn stop(&self, _: &str) {}
 
-    async fn delete(&self, _: &str) -> Result<(), HostError> {
+    async fn delete(&self, uid: &str) -> Result<(), HostError> {
+        self.0.lock().offsets.remove(uid);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! A region in this process, with a host whose clusters are small stand-ins for API servers.
 
 mod addons;
+mod advances;
 mod automatic;
 mod billing;
 mod clocks;

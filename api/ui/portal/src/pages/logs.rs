@@ -138,7 +138,7 @@ fn shown(call: &Call, answer: &LogTable) -> Markup {
                     thead { tr { @for column in &answer.columns { th scope="col" class=[is_number(column).then_some("n")] { (column.name) } } } }
                     tbody { @for row in answer.rows.iter().take(MAX_ROWS) { tr {
                         @for (value, column) in row.iter().zip(&answer.columns) {
-                            td class=(if is_number(column) { "n" } else { "cell" }) { (cell(call.now, value, column)) }
+                            td class=(if is_number(column) { "n" } else { "cell" }) { (cell(time::now(), value, column)) }
                         }
                     } } }
                 }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::documents::{Cluster, Collection};
+use super::documents::{Clock, Cluster, Collection};
 use crate::account::{ClusterAccount, ClusterAddress};
 use crate::api::{Api, JSON, collect, escape};
 use crate::config::RegionAccess;
@@ -99,8 +99,20 @@ impl RegionAccount {
         self.get(&managed_path(group, name)).await
     }
 
+    /// Seconds that the clock of a cluster is ahead; 0 if the user may not read that.
+    pub async fn clock_offset(&self, group: &str, name: &str) -> i64 {
+        let clock = self.get::<Clock>(&format!("{}/clocks/default", managed_path(group, name))).await;
+        clock.map_or(0, |clock| clock.properties().offset_seconds())
+    }
+
     /// A cluster's API server, with the credentials that the region gives this user.
     pub async fn cluster(&self, group: &str, name: &str) -> Result<Arc<ClusterAccount>, Failure> {
+        let account = self.connect(group, name).await?;
+        account.set_clock_offset(self.clock_offset(group, name).await);
+        Ok(account)
+    }
+
+    async fn connect(&self, group: &str, name: &str) -> Result<Arc<ClusterAccount>, Failure> {
         let key = (group.to_string(), name.to_string());
         let known = self.clusters.lock().get(&key).cloned();
         if let Some(known) = known.as_ref().filter(|known| known.checked.elapsed() < CREDENTIALS_AGE) {

@@ -13,6 +13,7 @@ use crate::money::cents;
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
 use crate::status::StatusLevel;
+use crate::time;
 
 /// Answers `/managed/GROUP/NAME`, and with `do=scale` the review of a change.
 pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Reply, Failure> {
@@ -29,6 +30,7 @@ pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Re
         StatusLevel::Trouble | StatusLevel::Risk => last_error(request, &cluster).await?,
         _ => String::new(),
     };
+    let offset = request.account.clock_offset(group, name).await;
     let properties = cluster.properties();
     let tags = cluster.tags();
     let body = html! {
@@ -40,6 +42,7 @@ pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Re
             div { dt { "Tier" } dd { (cluster.sku().tier()) } }
             div { dt { "Location" } dd { (cluster.location()) } }
             div { dt { "Group" } dd { (cluster.group()) } }
+            @if offset > 0 { div { dt { "Clock" } dd { (time::duration(offset)) " ahead" } } }
             div { dt { "Spent this month" } dd { (cents(so_far)) } }
             div { dt { "Forecast for the month" } dd { (cents(forecast)) } }
             @if !tags.is_empty() { div.wide { dt { "Tags" } dd { @for (name, value) in tags.iter() { span.label { (name) "=" (value) } " " } } } }

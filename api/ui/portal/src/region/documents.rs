@@ -10,6 +10,16 @@ use crate::urls::{cluster_url, managed_url};
 
 pub type Pool = AgentPoolProfile;
 
+#[json_object]
+pub struct Clock {
+    properties: ClockProperties,
+}
+
+#[json_object]
+pub struct ClockProperties {
+    offset_seconds: i64,
+}
+
 /// `{"value": [...]}`.
 #[derive(Deserialize)]
 pub struct Collection<T> {

@@ -38,6 +38,8 @@ const IDLE: Duration = Duration::from_secs(60);
 struct State {
     snapshot: RwLock<Snapshot>,
     changed: watch::Sender<()>,
+    /// Seconds that the cluster's clock is ahead. Cells with ages were read with it.
+    clock_offset: i64,
 }
 
 /// One watched table. The watch ends when the last handle is dropped.
@@ -54,17 +56,16 @@ struct Watcher {
 }
 
 impl Table {
-    fn open(api: Api, path: String) -> Table {
-        let mut table = Table::fixed(Snapshot::default());
+    fn open(api: Api, path: String, clock_offset: i64) -> Table {
+        let state = Arc::new(State { snapshot: RwLock::default(), changed: watch::Sender::new(()), clock_offset });
         let api = Arc::new(Mutex::new(api));
-        let task = tokio::spawn(follow(path, table.state.clone(), api.clone()).boxed());
-        table.watcher = Some(Watcher { _task: AbortOnDropHandle::new(task), api });
-        table
+        let task = tokio::spawn(follow(path, state.clone(), api.clone()).boxed());
+        Table { state, watcher: Some(Watcher { _task: AbortOnDropHandle::new(task), api }) }
     }
 
     /// A table that keeps these rows.
     pub fn fixed(snapshot: Snapshot) -> Table {
-        let state = State { snapshot: RwLock::new(snapshot), changed: watch::Sender::new(()) };
+        let state = State { snapshot: RwLock::new(snapshot), changed: watch::Sender::new(()), clock_offset: 0 };
         Table { state: Arc::new(state), watcher: None }
     }
 
@@ -109,15 +110,18 @@ pub struct Tables(Mutex<HashMap<String, (Arc<Table>, Instant)>>);
 
 impl Tables {
     /// The table of the collection at an API path. `cluster` is part of the key: several clusters have the same paths.
-    pub fn open(&self, api: &Api, cluster: &str, path: &str) -> Arc<Table> {
+    pub fn open(&self, api: &Api, cluster: &str, path: &str, clock_offset: i64) -> Arc<Table> {
         let key = format!("{cluster}{path}");
         let mut tables = self.0.lock();
         if !tables.contains_key(&key) && tables.len() >= MAX_TABLES {
             let oldest = tables.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone());
             oldest.and_then(|key| tables.remove(&key));
         }
-        let opened = || Arc::new(Table::open(api.clone(), path.to_string()));
+        let opened = || Arc::new(Table::open(api.clone(), path.to_string(), clock_offset));
         let entry = tables.entry(key).or_insert_with(|| (opened(), Instant::now()));
+        if entry.0.state.clock_offset != clock_offset {
+            entry.0 = opened();
+        }
         entry.1 = Instant::now();
         if let Some(watcher) = &entry.0.watcher {
             *watcher.api.lock() = api.clone();
@@ -182,7 +186,7 @@ async fn list(api: &Api, path: &str, state: &State) -> Result<String, ApiError> 
         let next = response.metadata.continue_token.clone();
         let version = response.metadata.resource_version.clone();
         let missing = response.metadata.remaining_item_count.max(0) as usize;
-        let read = response.into_rows(&columns, time::now()).into_iter();
+        let read = response.into_rows(&columns, time::now() + state.clock_offset).into_iter();
         rows.extend(read.map(|row| (row.key().into_boxed_str(), Arc::new(row))));
         let is_last = next.is_empty();
         if is_first || is_last {
@@ -252,7 +256,7 @@ async fn watch(api: &Api, path: &str, state: &State, version: &mut String) -> Re
 }
 
 fn apply(state: &State, changes: Vec<(bool, TableResponse)>) {
-    let now = time::now();
+    let now = time::now() + state.clock_offset;
     let mut snapshot = state.snapshot.write();
     for (is_deleted, table) in changes {
         let rows = table.into_rows(&snapshot.columns, now);

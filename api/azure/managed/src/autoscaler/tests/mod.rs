@@ -3,6 +3,7 @@
 mod model;
 mod oracle;
 mod properties;
+mod quiet_time;
 mod scale_down;
 mod scale_up;
 
@@ -76,6 +77,8 @@ struct World {
     planner: Planner,
     begin: Instant,
     elapsed: Duration,
+    /// That of the last plan.
+    quiet_time: Duration,
     core_quota: u64,
     random: usize,
 }
@@ -105,6 +108,7 @@ impl World {
             planner: Planner::default(),
             begin: Instant::now(),
             elapsed: Duration::ZERO,
+            quiet_time: Duration::ZERO,
             core_quota: 10_000,
             random: 0,
         }
@@ -187,7 +191,9 @@ impl World {
         observation.instant = self.begin + self.elapsed;
         observation.wall = SystemTime::UNIX_EPOCH + Duration::from_secs(START) + self.elapsed;
         let quota = |cluster: &Cluster| cluster.cores(catalogue) <= self.core_quota;
-        self.planner.plan(&mut observation, &quota, self.random)
+        let plan = self.planner.plan(&mut observation, &quota, self.random);
+        self.quiet_time = self.planner.quiet_time(&observation);
+        plan
     }
 
     /// The action of a scan as text: `a+2:13` for growth in the zones 1 and 3, `-name` for a removal.

@@ -48,7 +48,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
         (facts)
         @if let Some(pods) = &pods { (pods.html(subject)) }
         (description.contents)
-        (conditions(&subject.object))
+        (conditions(&subject.object, subject.request.now))
         (events)
         (rollout::html(subject, &revisions))
         (gap(no_revisions.as_deref()))
@@ -155,11 +155,11 @@ async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
     }
 }
 
-fn conditions(object: &AnyObject) -> Markup {
+fn conditions(object: &AnyObject, now: i64) -> Markup {
     let conditions = object.status().conditions();
     let age = |times: &[&str]| {
         let at = times.iter().find_map(|text| time::parse(text));
-        html! { td.n { @if let Some(at) = at { (time::age(at, time::now())) } } }
+        html! { td.n { @if let Some(at) = at { (time::age(at, now)) } } }
     };
     let rows = html! { @for condition in conditions { tr {
         td { (condition.r#type()) }

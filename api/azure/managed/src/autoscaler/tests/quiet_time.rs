@@ -6,7 +6,9 @@ const INTERVAL: u64 = 30;
 
 /// A cluster whose first action waits for one of the delays.
 fn world(delay: &str) -> World {
-    let mut world = World::with_pool(json!({"scale-down-delay-after-add": "25m", "new-pod-scale-up-delay": "40m"}));
+    let mut world = World::with_pool(json!({
+        "scale-down-unneeded-time": "10m", "scale-down-delay-after-add": "25m", "new-pod-scale-up-delay": "40m",
+    }));
     match delay {
         "pod" => world.pod("new", "", &[cpu("3"), json!({"metadata": {"creationTimestamp": seconds_ago(0)}})]),
         "boot" => world.vm("a", "slow", "", 5),

@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use kelson_objects::authentication::TokenRequest;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::Gvr;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -31,7 +32,7 @@ impl Issued {
     /// Either clock ends a token: the monotonic one stops while a laptop sleeps, and the wall clock can be set back.
     fn is_fresh(&self, wanted: &TokenWanted) -> bool {
         let life = Duration::from_secs(u64::try_from(wanted.expiration_seconds).unwrap_or(0));
-        let age = self.at.elapsed().max(self.wall.elapsed().unwrap_or(Duration::MAX));
+        let age = self.at.elapsed().max(clock::now().duration_since(self.wall).unwrap_or(Duration::MAX));
         age < (life / 5 * 4).min(MAX_AGE)
     }
 }
@@ -57,10 +58,9 @@ impl Tokens {
             if let Some(content) = known {
                 tokens.insert(wanted, content);
             } else if let Ok(Some(content)) = tokio::time::timeout(TIMEOUT, request(shared, container, &key.1)).await {
-                self.0.lock().insert(
-                    key.clone(),
-                    Issued { content: content.clone(), at: Instant::now(), wall: SystemTime::now() },
-                );
+                self.0
+                    .lock()
+                    .insert(key.clone(), Issued { content: content.clone(), at: Instant::now(), wall: clock::now() });
                 tokens.insert(wanted, content);
             }
         }
@@ -101,11 +101,11 @@ mod tests {
             Issued { content: Vec::new(), at: Instant::now(), wall }
                 .is_fresh(&TokenWanted { audience: "".into(), expiration_seconds })
         };
-        let ago = |seconds| SystemTime::now() - Duration::from_secs(seconds);
+        let ago = |seconds| clock::now() - Duration::from_secs(seconds);
 
         assert!(is_fresh(ago(2_700), 3_600));
         assert!(!is_fresh(ago(2_881), 3_600));
         assert!(!is_fresh(ago(86_401), 1 << 32));
-        assert!(!is_fresh(SystemTime::now() + MAX_AGE, 3_600));
+        assert!(!is_fresh(clock::now() + MAX_AGE, 3_600));
     }
 }

@@ -331,7 +331,7 @@ mod tests {
     #[tokio::test]
     async fn the_first_rows_are_shown_before_the_others_are_read() {
         let pages = Arc::new(Pages::default());
-        let table = Table::open(Api(pages.clone()), "/api/v1/pods".into());
+        let table = Table::open(Api(pages.clone()), "/api/v1/pods".into(), 0);
         table.ready(false).await;
         assert!(pages.0.load(Ordering::Relaxed) < 10, "a page of the portal waits for the whole list");
         assert_eq!(table.read().columns.len(), 1);

@@ -14,12 +14,14 @@ pub mod chaos;
 mod exchange;
 mod injector;
 mod members;
-mod pattern;
+pub(crate) mod pattern;
 mod rule;
 mod state;
 mod store;
 mod subject;
 pub mod suite;
+#[cfg(test)]
+mod tests;
 mod text;
 mod trace;
 mod watch;

@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::clock_requests::{ClockRequest, start_clock};
 use super::component_flags::FlaggedSettings;
+use super::event_expiry::EventExpiry;
 use super::member_backups::MemberBackups;
 use super::{orphans, rotation, store_member};
 use crate::certificates::Certificates;
@@ -204,9 +205,13 @@ pub async fn run() -> Result<()> {
 /// Responds to the region's requests until the input ends.
 async fn serve(backups: &MemberBackups, node: &Node, input: &mut mpsc::Receiver<String>) {
     let participant = Participant::control_plane();
+    let mut events = EventExpiry::default();
     while let Some(line) = input.recv().await {
         match ClockRequest::parse(&line) {
-            Some(request) => request.respond(&participant).await,
+            Some(request) => {
+                events.track(node).await;
+                request.respond(&participant).await;
+            }
             None => backups.respond(node, &line).await,
         }
     }

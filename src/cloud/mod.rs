@@ -1,6 +1,8 @@
 //! `kelson cloud`: a region of managed clusters on this machine, and `kelson cluster`, its own client.
 
+mod advance;
 mod backup_commands;
+mod clock_requests;
 mod commands;
 mod component_flags;
 mod control_plane;
@@ -8,6 +10,7 @@ pub mod create;
 mod data_dir;
 mod documents;
 mod environment;
+mod event_expiry;
 pub mod images;
 mod input;
 pub mod log_export;

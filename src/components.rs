@@ -24,6 +24,11 @@ const REAL_PODS: &str = "10.112.0.0/12";
 /// Most lease renewals of simulated nodes per second. More nodes renew their leases less often than every 10 s.
 const RENEWALS: u32 = 5_000;
 
+/// The controllers that write in the life of a scheduled Job, and the workers of each. Many CronJobs are due at once,
+/// and writes at the same time share a sync of the store.
+const JOB_CONTROLLERS: [&str; 3] = ["cronjob-controller", "job-controller", "garbage-collector-controller"];
+const JOB_WORKERS: usize = 50;
+
 /// Issuer of the tokens of service accounts, the same as in clusters of kubeadm.
 pub const TOKEN_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
@@ -57,6 +62,7 @@ pub fn controllers_config(certificates: &Certificates) -> Result<kelson_controll
     controllers.push("-ttl-controller".into());
     Ok(kelson_controllers::Config {
         controllers,
+        workers: JOB_CONTROLLERS.iter().map(|name| (name.to_string(), JOB_WORKERS)).collect(),
         root_ca_pem: certificates.ca_pem().into(),
         cluster_signing: Some(certificates.signing_authority()?),
         service_account_key: Some(PrivateKeyPem(certificates.service_account_key()?)),

@@ -173,7 +173,7 @@ async fn follow(clusters: &Clusters<'_>, name: &str, duration: Duration) -> Resu
     let mut progress = Progress::new(unit, duration.as_secs() / length);
     let mut pause = POLL.0;
     let mut last_step = Some(Instant::now());
-    let lost = || format!("the advance has ended with an unknown result; `kelson cluster show {name}` has the time");
+    let lost = || format!("the advance cannot be followed; `kelson cluster show {name}` has its state");
     loop {
         let advance = Clock::deserialize(&properties)?.advance.filter(|advance| Some(&advance.name) == own.as_ref());
         let advance = advance.with_context(lost)?;

@@ -1,5 +1,5 @@
-//! The file with the offset of a cluster's clock. The region writes it before each step, and each process of the cluster
-//! reads it at its start, so no restart takes the cluster's time back.
+//! The file with the offset of a cluster's clock. The region writes it before each step, and each process of the
+//! cluster reads it at its start, so no restart takes the cluster's time back.
 //!
 //! A sync for each step would take most of an advance's time. So the file also has a synced limit, which the offset
 //! stays below. The limit counts after a boot of the machine, which may have lost the last writes.

@@ -187,7 +187,7 @@ fn a_node_that_the_autoscaler_removes_on_the_second_day_is_billed_for_two_days()
 fn time_of_nodes(kubectl: &Kubectl, pod: &str) -> u64 {
     kubectl.ok(&["run", pod, "--image", "nginx"]);
     kubectl.until(&["get", "pod", pod], "Running");
-    kubectl.until(&["logs", pod], "nginx");
+    kubectl.until(&["logs", pod], "ready for start up");
     seconds(&field(kubectl, &format!("pod {pod}"), ".status.containerStatuses[0].state.running.startedAt"))
 }
 

@@ -38,4 +38,9 @@ async fn a_region_is_seen_and_scaled_in_the_browser() {
     browser.click("#nav a[data-go=n]").await;
     browser.wait_live().await;
     browser.wait("document.querySelectorAll('main tbody tr').length === 2").await;
+
+    // Ages have the cluster's time.
+    region.run(&["advance", "c1", "123d12h"]);
+    open_until(&mut browser, &page(&link, "/cluster/default/c1/list/core/v1/nodes"), "123d").await;
+    open_until(&mut browser, &page(&link, "/managed/default/c1"), "123d ahead").await;
 }

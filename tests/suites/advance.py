@@ -54,7 +54,11 @@ class SucceededJobs(threading.Thread):
 
 def cron_job(name: str, minute: int) -> dict[str, Any]:
     pod = {"restartPolicy": "Never", "containers": [{"name": "job", "image": "busybox", "command": ["echo", "done"]}]}
-    spec = {"schedule": f"{minute} * * * *", "timeZone": "Etc/UTC", "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    spec = {
+        "schedule": f"{minute} * * * *",
+        "timeZone": "Etc/UTC",
+        "jobTemplate": {"spec": {"template": {"spec": pod}}},
+    }
     return {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}
 
 

@@ -2,6 +2,7 @@
 
 mod action;
 mod chaos;
+mod check;
 mod cluster_file;
 mod clusters;
 mod dev;

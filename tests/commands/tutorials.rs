@@ -1,8 +1,9 @@
 //! The `sh` blocks of each tutorial, as they are printed, in one shell.
 
+use std::path::Path;
 use std::process::Command;
 
-use super::User;
+use super::{User, succeeds};
 use crate::cluster::{peer, peer_file};
 use crate::program::Program;
 
@@ -17,11 +18,16 @@ fn blocks<'a>(page: &'a str, language: &str) -> Vec<&'a str> {
 
 /// Runs a tutorial. Each line of its `text` blocks must be in the output, in their order.
 fn follow(user: &User, name: &str) {
+    follow_with(user, name, &[]);
+}
+
+/// The same with further flags of `unshare`.
+fn follow_with(user: &User, name: &str, flags: &[&str]) {
     let Some(kubectl) = peer("KELSON_TEST_KUBECTL", "a tutorial") else { return };
     user.install("kubectl", &kubectl);
     // The network has the default ports free and reaches nothing else. All processes end with the shell.
-    let isolated = ["--net", "--pid", "--fork", "--kill-child"];
-    if !Command::new("unshare").args(isolated).arg("true").output().is_ok_and(|done| done.status.success()) {
+    let isolated = [&["--net", "--pid", "--fork", "--kill-child"], flags].concat();
+    if !Command::new("unshare").args(&isolated).arg("true").output().is_ok_and(|done| done.status.success()) {
         return kelson_skip::skip("a tutorial", "the permission for `unshare --net --pid`");
     }
     let page = std::fs::read_to_string(format!("docs/tutorials/{name}.md")).expect("the tutorial");
@@ -72,4 +78,25 @@ fn a_script_for_aks_runs_offline() {
     let Some(az) = peer_file("azure/bin/az", "a tutorial") else { return };
     user.install("az", &az);
     follow(&user, "aks");
+}
+
+#[test]
+fn a_bug_in_an_operator_is_found_and_fixed() {
+    if peer_file("site-operator.test", "a tutorial").is_none() {
+        return;
+    }
+    let go = |arguments: &[&str]| succeeds(Command::new("go").args(arguments).current_dir("tests/peers/operator"));
+    let user = User::new();
+    user.install("go", &Path::new(go(&["env", "GOROOT"]).trim()).join("bin/go"));
+    let tests = std::fs::canonicalize("tests").expect("the folder of the tests");
+    std::os::unix::fs::symlink(tests, user.path("tests")).expect("a link");
+
+    // The tutorial has no network. It uses the caches that `.ci/peers` has filled, with the same flags.
+    let setting = |name: &str| format!("{name}={}", go(&["env", name]).trim());
+    let mut configure = user.command("go");
+    configure.args(["env", "-w", "GOPROXY=off"]).args(["GOMODCACHE", "GOCACHE", "CGO_ENABLED"].map(setting));
+    succeeds(configure.arg(setting("GOFLAGS") + " -trimpath"));
+
+    // `kelson check` reads in /proc whether the operator waits for a core.
+    follow_with(&user, "bugs", &["--mount-proc"]);
 }

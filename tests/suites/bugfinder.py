@@ -21,10 +21,10 @@ from control_plane import is_isolated, link_programs, restart_isolated
 BUGS = {
     "remembered-host": "leaked-object Service beta",
     "generated-name": "duplicated-object Secret shop-token-*",
-    "strict-cleanup": "stuck-finalizer Site shop",
+    "strict-cleanup": "stuck-finalizer Site example.com/route",
     "trusted-cache": "wrong-deletion Secret shop-key",
-    "sticky-error": "endless-writes Site shop",
-    "ignored-conflict": "different-field Deployment shop",
+    "sticky-error": "endless-writes Site",
+    "ignored-conflict": "different-field Deployment shop spec.template.spec.containers[server].image",
 }
 FIND_SECONDS = 120
 REPEATED_SHARE = 0.9
@@ -59,7 +59,7 @@ def bug_is_found(bug: str, repeats: int, log: Path) -> str:
     assert report["failures"], "not found"
     failure = report["failures"][0]
     finding = failure["findings"][0]
-    assert finding["signature"].startswith(BUGS[bug]), f"found {finding['signature']}"
+    assert finding["signature"] == BUGS[bug], f"found {finding['signature']}"
     assert len(failure["faults"]) == 1, f"it needs one fault, not {failure['faults']}"
 
     replays = [run(["sh", "-c", failure["repeat"]], log) for _ in range(repeats)]

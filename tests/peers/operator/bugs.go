@@ -8,7 +8,7 @@ import (
 
 // Each of these mistakes does no harm while requests succeed, caches are current and the process keeps running.
 const (
-	// The previous host is kept in memory. A crash after the creation of the new route leaks the old one.
+	// The previous host is kept in memory. A crash during a change of the host leaks the old route.
 	rememberedHost = "remembered-host"
 	// The token has a generated name. If the response to its creation is lost, the retry creates a second one.
 	generatedName = "generated-name"

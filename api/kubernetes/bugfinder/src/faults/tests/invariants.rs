@@ -6,7 +6,7 @@ use rand::prelude::*;
 use serde_json::{Value, json};
 
 use super::{Caller, MAPS, STREAMING_LIST, Watch, cluster, name, version};
-use crate::faults::Injector;
+use crate::faults::{Fault, Injector};
 
 const SEEDS: u64 = 40;
 const STEPS: usize = 60;
@@ -116,6 +116,14 @@ impl World<'_> {
             let traced = self.injector.trace().requests.pop().unwrap();
             assert_eq!((traced.status, traced.changed), (reply.code, matches!(reply.code, 200 | 201 | 504)));
             assert_eq!((traced.name.as_str(), traced.has_precondition), (name, named.is_some()));
+            let failure = match traced.fault {
+                Some(Fault::Conflict) => Some(409),
+                Some(Fault::Throttle) => Some(429),
+                Some(Fault::Error) => Some(500),
+                Some(Fault::LostResponse) => Some(504),
+                _ => None,
+            };
+            assert_eq!(failure, (reply.code > 201).then_some(reply.code), "a traced fault takes effect");
         }
     }
 

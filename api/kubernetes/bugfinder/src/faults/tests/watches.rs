@@ -47,9 +47,11 @@ async fn a_rule_delays_a_watch_that_is_open() {
 async fn events_beyond_the_bound_wait_in_the_cache() {
     let (injector, operator, admin) = cluster("hold-watch by=1h").await;
     let mut watch = operator.watch(MAPS, "").await.unwrap();
+    let mut reference = admin.watch(MAPS, "").await.unwrap();
     for number in 1..=5 {
         let large = json!({"metadata": {"name": number.to_string()}, "data": {"key": "x".repeat(600_000)}});
         admin.call("POST", MAPS, &large).await.ok();
+        reference.next().await;
         poll::until(async || injector.activity().held_events == number.min(2)).await;
     }
 

@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use kelson_client::kubeconfig;
 use kelson_common::tasks::Tasks;
 use kelson_kube::Gateway;
+use kelson_kube::interceptor::Interceptor;
 use kelson_wire::remote::RemoteStore;
 use tokio::net::TcpListener;
 
@@ -47,8 +48,10 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let components = if values.is_kelson() { None } else { Components::from_environment(&mut config, &identity)? };
     let store = store::main(values)?;
     let config = kelson_kube::Config { flags: values.all(), ..config };
+    let faults = if values.is_kelson() { None } else { faults::from_environment() };
+    let interceptor = faults.clone().map(|faults| faults as Arc<dyn Interceptor>);
     let gateway = tokio::select! {
-        started = start(values, store, config) => started?,
+        started = start(values, store, config, interceptor) => started?,
         () = stop.cancelled() => return Ok(()),
     };
     let mut admin_kubeconfig = None;
@@ -74,6 +77,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
         () = stop.cancelled() => {}
         failure = tasks.failed() => return Err(failure.into()),
     }
+    faults.iter().for_each(|faults| faults.log_counts());
     Ok(tasks.stop().await?)
 }
 
@@ -113,11 +117,15 @@ fn write_kubeconfigs(values: &FlagValues, managed: &Certificates) -> Result<Path
 }
 
 /// Starts the gateway. Under the name `kube-apiserver` it waits for a store that is not up yet.
-async fn start(values: &FlagValues, store: Arc<RemoteStore>, config: kelson_kube::Config) -> Result<Gateway> {
+async fn start(
+    values: &FlagValues,
+    store: Arc<RemoteStore>,
+    config: kelson_kube::Config,
+    interceptor: Option<Arc<dyn Interceptor>>,
+) -> Result<Gateway> {
     if values.is_kelson() {
         return Gateway::start(store, config).await.context("API server");
     }
-    let interceptor = faults::from_environment();
     let deadline = tokio::time::Instant::now() + STORE_TIMEOUT;
     loop {
         match Gateway::start_with(store.clone(), config.clone(), interceptor.clone()).await {

@@ -9,7 +9,6 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use kelson_bugfinder::faults::suite::{self, SuiteInterceptor, VARIABLE};
-use kelson_kube::interceptor::Interceptor;
 use kelson_wire::kube::timestamp;
 
 /// In the folder for temporary files.
@@ -17,9 +16,10 @@ const DEFAULT_LOG: &str = "kelson-faults.log";
 /// Bytes from which the log takes no more lines. The default one begins anew at half of that.
 const MAX_LOG: u64 = 32 << 20;
 
-/// `None` if the variable is not set, empty or `off`.
-pub fn from_environment() -> Option<Arc<dyn Interceptor>> {
-    let value = std::env::var_os(VARIABLE).filter(|value| !value.is_empty() && value != "off")?;
+/// `None` if the variable is not set, or turns faults off.
+pub fn from_environment() -> Option<Arc<SuiteInterceptor>> {
+    let value =
+        std::env::var_os(VARIABLE).filter(|value| !matches!(value.to_str(), Some("" | "off" | "0" | "false")))?;
     let interceptor = configure(&value.to_string_lossy()).unwrap_or_else(|error| {
         tracing::error!("{VARIABLE}: {error:#}");
         SuiteInterceptor::refusing(&format!("{error:#}"))

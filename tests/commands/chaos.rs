@@ -54,7 +54,9 @@ fn kubectl_meets_the_faults_over_both_versions_of_http() {
         kelson chaos slow node-00000 --for 1ms
         fails 'there is no rule 9' kelson chaos clear 8 9
         kelson chaos clear 7 8
-        kelson chaos error agent=kubectl --for 1ms
+        kelson chaos error agent=kubectl resource=pods/status,jobs.batch,deployment --for 1ms 2>warnings
+        test "$(grep -o 'no resource.*;' warnings)" = 'no resource deployment;'
+        grep 'has hit no request' warnings
         kelson chaos list | grep 'no faults'
 
         fails 'choose clients' kelson chaos error
@@ -83,11 +85,15 @@ fn the_variable_reports_its_seed_its_faults_and_its_mistakes() {
         grep 'seed=7; lost-response' home/kelson-faults.log
         grep 'lost-response at create' home/kelson-faults.log
         fails 'takes no faults' kelson chaos list
+    ";
+    let mistaken = "
+        fails 'did you mean conflict?' kubectl create configmap b
+        grep '1 in total: lost-response' home/kelson-faults.log
         ln -sf other home/kelson-faults.log
     ";
     for (value, script) in [
         ("seed=7; lost-response", injected),
-        ("conflikt", "fails 'did you mean conflict?' kubectl create configmap b"),
+        ("conflikt", mistaken),
         ("on", "fails log=FILE kubectl create configmap b; test ! -e home/other"),
     ] {
         let flags = "--api-listen=127.0.0.1:0 --cert-dir=pki --manage-pki --log=info --authorization-mode=RBAC \
@@ -97,6 +103,8 @@ fn the_variable_reports_its_seed_its_faults_and_its_mistakes() {
         let mut server = Program::start("kube-apiserver", &mut command);
         server.wait_for("Serving securely on", START);
         run(&user, "pki/admin.kubeconfig", script);
+        server.signal(libc::SIGTERM);
+        assert!(server.ended(START).success());
     }
 }
 

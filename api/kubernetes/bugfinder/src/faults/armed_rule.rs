@@ -24,8 +24,10 @@ pub(super) struct ArmedRule {
     pub injected: u64,
     /// Matching changes so far.
     pub changes: u64,
-    /// The users whose renewals of Leases fail, and since when.
-    pub lease_losses: HashMap<String, Instant>,
+    /// When the last write of a user began the fault of its watches, or of its next renewal of a Lease.
+    pub triggers: HashMap<String, Instant>,
+    /// The holders of Leases whose renewals fail, and until when. Replicas share their user, but not this name.
+    lost_leases: HashMap<String, Instant>,
     /// The seed and the rule's text, so that the removal of a rule does not change the decisions of others.
     salt: String,
     clients: HashMap<u64, ClientCounts>,
@@ -40,7 +42,8 @@ impl ArmedRule {
             rule,
             injected: 0,
             changes: 0,
-            lease_losses: HashMap::new(),
+            triggers: HashMap::new(),
+            lost_leases: HashMap::new(),
             clients: HashMap::new(),
             occurrences: HashMap::new(),
         }
@@ -57,8 +60,8 @@ impl ArmedRule {
             && subject.is_of(&rule.resource)
             && rule.namespace.matches(&subject.namespace)
             && rule.name.matches(&subject.name)
-            && rule.generate_name.matches(&subject.generate_name)
-            && (!rule.generate_name.is_set() || !subject.generate_name.is_empty())
+            && (!rule.needs_change() || !subject.is_read())
+            && (!rule.generate_name.is_set() || subject.is_generated_from(&rule.generate_name))
             && (!rule.needs_controller || subject.is_typical_of_controller)
     }
 
@@ -88,6 +91,31 @@ impl ArmedRule {
         self.injected += 1;
         self.clients.entry(client_key(&subject.sender)).and_modify(|counts| counts.faults += 1);
         self.rule.fault.clone()
+    }
+
+    /// Whether the write renews a Lease that this rule takes away. The first renewal after a trigger chooses it.
+    pub fn fails_renewal(&mut self, subject: &Subject, observed: &Clients) -> bool {
+        let Some((holder, duration)) = &subject.renewal else { return false };
+        let is_selected = self.rule.fault == Fault::LoseLease
+            && self.chooses(&subject.sender, observed)
+            && (!self.rule.selects_renewals() || self.matches(subject, observed));
+
+        let now = Instant::now();
+        if is_selected && self.triggers.remove(&subject.sender.user).is_some() {
+            self.lost_leases.retain(|_, until| *until > now);
+            if self.lost_leases.len() < MAX_CLIENTS {
+                self.lost_leases.insert(holder.clone(), now + *duration);
+            }
+        }
+        is_selected && self.lost_leases.get(holder).is_some_and(|until| *until > now)
+    }
+
+    /// The beginning of a fault that a write has put on the user's watches, if it still lasts and applies to this one.
+    pub fn interruption_of(&self, watch: &Subject, observed: &Clients) -> Option<Instant> {
+        let began = *self.triggers.get(&watch.sender.user)?;
+        let fault = &self.rule.fault;
+        let applies = watch.is_of(&fault.watched()?) && self.chooses(&watch.sender, observed);
+        (applies && began.elapsed() < fault.duration()?).then_some(began)
     }
 
     /// Namespace and user agent have counters of their own, but no part in the draw: suites use random namespaces, and

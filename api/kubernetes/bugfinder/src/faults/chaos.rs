@@ -75,6 +75,9 @@ impl Command {
     /// If a rule has a mistake, names no client, or is a crash.
     pub fn add(text: &str, seed: Option<u64>, lifetime: Option<Duration>) -> Result<Command, RuleError> {
         let plan = Plan::parse(text, seed.unwrap_or_else(Plan::random_seed))?;
+        if seed.is_some_and(|seed| seed != plan.seed) {
+            return Err(RuleError("give the seed either in the rules or with --seed".into()));
+        }
         plan.refuse_crashes()?;
         if plan.rules.is_empty() || plan.rules.iter().any(|rule| !rule.clients.is_set()) {
             let remedy = "choose clients with user=NAME, service-account=NAMESPACE/NAME or agent=PROGRAM";
@@ -91,7 +94,7 @@ impl Command {
         let request = match self {
             Command::List => Request::get(PATH),
             Command::Add { plan, lifetime } => {
-                let rules = utf8_percent_encode(&plan.to_string(), NON_ALPHANUMERIC).to_string();
+                let rules = utf8_percent_encode(&format!("{plan:#}"), NON_ALPHANUMERIC).to_string();
                 let seconds = lifetime.map(|lifetime| format!("&seconds={}", lifetime.as_secs()));
                 Request::post(format!("{PATH}?rules={rules}{}", seconds.unwrap_or_default()))
             }
@@ -123,7 +126,7 @@ impl Command {
 
         match parts.method {
             Method::GET => Ok(Command::List),
-            Method::POST => Command::add(&rules, Some(0), lifetime).map_err(|error| error.0),
+            Method::POST => Command::add(&rules, None, lifetime).map_err(|error| error.0),
             Method::DELETE => Ok(Command::Clear { ids }),
             _ => Err("use GET, POST or DELETE".into()),
         }

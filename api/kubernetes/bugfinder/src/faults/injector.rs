@@ -99,6 +99,9 @@ impl Injector {
     pub fn release_watches(&self) {
         let mut state = self.0.state.lock();
         state.rewound = None;
+        for armed in state.rules.iter_mut().filter(|armed| armed.rule.fault != Fault::LoseLease) {
+            armed.triggers.clear();
+        }
         state.watches.values().for_each(|watch| watch.release());
     }
 

@@ -3,7 +3,7 @@
 //! Only what a real cluster can do is produced. `tests/invariants.rs` checks with generated rules and requests:
 //!
 //! - Other clients, and requests that authorization denies, get the responses of a server without faults.
-//! - A write that gets 429, 500 or 409 has no effect. One that gets 504 is applied once.
+//! - A write that gets 500 or 409 is not applied, and one with 429 not even admitted. One with 504 is applied once.
 //! - Only a write that names a resource version gets a conflict. The object then has a newer one, which watches see.
 //! - A consistent read is never stale. A stale one is a state that existed, and is not older than the client allows.
 //! - A watch delivers events once, in order and without gaps, until it ends.

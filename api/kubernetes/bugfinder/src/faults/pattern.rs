@@ -27,6 +27,11 @@ impl Pattern {
         !self.is_set() || self.0.split(',').any(|glob| glob_matches(glob, text))
     }
 
+    /// Whether another alternative than `*` matches.
+    pub fn names(&self, text: &str) -> bool {
+        self.0.split_terminator(',').any(|glob| glob != "*" && glob_matches(glob, text))
+    }
+
     /// Matches `PLURAL[.GROUP][/SUBRESOURCE]`. The core group is `core`. As in RBAC, only `*` includes subresources
     /// without naming them.
     pub fn matches_resource(&self, plural: &str, group: &str, subresource: &str) -> bool {

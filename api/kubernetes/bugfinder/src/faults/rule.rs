@@ -24,7 +24,7 @@ pub enum Fault {
     Crash,
     /// The write is applied, and the client gets 504.
     LostResponse,
-    /// 500, without an effect.
+    /// 500. The object stays as it is.
     Error,
     /// 429 with `Retry-After`, without an effect.
     Throttle,
@@ -226,7 +226,7 @@ impl Rule {
         rule
     }
 
-    /// Whether a condition is known only when the object is about to change.
+    /// Whether a condition is about the change of an object.
     pub(super) fn needs_change(&self) -> bool {
         self.write.is_some() || self.needs_controller || self.generate_name.is_set()
     }
@@ -238,7 +238,9 @@ impl Rule {
 
     pub(super) fn stage(&self) -> Stage {
         match &self.fault {
-            Fault::Error | Fault::Throttle if !self.needs_change() => Stage::Request,
+            // Priority and Fairness refuses before admission, which charges quotas and calls webhooks.
+            Fault::Throttle => Stage::Request,
+            Fault::Error if !self.needs_change() => Stage::Request,
             Fault::StaleRead { .. } => Stage::Read,
             Fault::Crash | Fault::LostResponse => Stage::AfterChange,
             Fault::DelayWatch { .. } => Stage::Watch,
@@ -263,6 +265,21 @@ pub struct Plan {
 impl Plan {
     pub fn new(seed: u64, rules: Vec<Rule>) -> Plan {
         Plan { seed, rules }
+    }
+
+    /// The patterns of resources that match none of `served`: plural name, group and subresource.
+    pub fn unknown_resources(&self, served: &[[&str; 3]]) -> Vec<String> {
+        let patterns =
+            self.rules.iter().flat_map(|rule| rule.fault.watched().into_iter().chain([rule.resource.clone()]));
+        let mut unknown = Vec::new();
+        for pattern in patterns {
+            for one in pattern.text().split_terminator(',').map(Pattern::new) {
+                if !served.iter().any(|[plural, group, subresource]| one.matches_resource(plural, group, subresource)) {
+                    unknown.push(one.text().to_owned());
+                }
+            }
+        }
+        unknown
     }
 
     /// Short enough to type.

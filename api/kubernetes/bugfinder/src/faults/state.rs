@@ -139,6 +139,11 @@ impl State {
         if self.rewound.is_some() && watch.subject.sender.is_in(&self.observed) {
             watch.begin(REWIND, &Fault::HoldWatch { of: String::new(), by: MAX_DURATION });
         }
+        for armed in &self.rules {
+            if let Some(began) = armed.interruption_of(&watch.subject, &self.observed) {
+                watch.begin_at(armed.id, &armed.rule.fault, began);
+            }
+        }
 
         let mut faults = Vec::new();
         for at in self.due(Stage::Watch, &watch.subject) {
@@ -157,21 +162,23 @@ impl State {
 
     /// Begins the faults that a write triggers, and adds them to `begun`. Returns the one that stops the write.
     pub fn before_change(&mut self, subject: &Subject, begun: &mut Vec<Fault>) -> Option<Fault> {
-        if self.fails_renewal(subject) {
+        if self.rules.iter_mut().any(|armed| armed.fails_renewal(subject, &self.observed)) {
             return Some(Fault::LoseLease);
         }
 
         let mut stopping = None;
         for at in self.due(Stage::BeforeChange, subject) {
+            let now = Instant::now();
             let has_hit_watches = self.interrupt_watches(&self.rules[at], subject);
             let armed = &mut self.rules[at];
-            if armed.rule.fault == Fault::LoseLease {
-                armed.lease_losses.insert(subject.sender.user.clone(), Instant::now());
+            if has_hit_watches || armed.rule.fault == Fault::LoseLease {
+                armed.triggers.insert(subject.sender.user.clone(), now);
             }
 
+            let fails_renewal = armed.fails_renewal(subject, &self.observed);
             match armed.rule.fault {
-                Fault::LoseLease if subject.renewal.is_none() => begun.push(armed.fire(subject)),
-                Fault::LoseLease | Fault::Error | Fault::Throttle | Fault::Conflict if stopping.is_none() => {
+                Fault::LoseLease if !fails_renewal => begun.push(armed.fire(subject)),
+                Fault::LoseLease | Fault::Error | Fault::Conflict if stopping.is_none() => {
                     stopping = Some(armed.fire(subject));
                 }
                 _ if has_hit_watches => begun.push(armed.fire(subject)),
@@ -189,15 +196,6 @@ impl State {
             has_hit |= watch.begin(armed.id, &armed.rule.fault);
         }
         has_hit
-    }
-
-    fn fails_renewal(&self, subject: &Subject) -> bool {
-        let Some(duration) = subject.renewal else { return false };
-        self.rules.iter().any(|armed| {
-            armed.lease_losses.get(&subject.sender.user).is_some_and(|since| since.elapsed() < duration)
-                && armed.chooses(&subject.sender, &self.observed)
-                && (!armed.rule.selects_renewals() || armed.matches(subject, &self.observed))
-        })
     }
 
     /// Counts a change, and returns the fault that takes its response. A crash precedes a lost response.

@@ -60,11 +60,12 @@ impl Sender {
 
     /// A bare `*` leaves out the parts of the control plane's own process.
     pub fn is_in(&self, clients: &Clients) -> bool {
-        let is_named = [&clients.user, &clients.agent].iter().any(|pattern| !matches!(pattern.text(), "" | "*"));
         let program = self.agent.split('/').next().unwrap_or_default();
+        let is_named =
+            || clients.user.names(&self.user) || clients.agent.names(&self.agent) || clients.agent.names(program);
 
         clients.is_set()
-            && (is_named || !self.is_internal)
+            && (!self.is_internal || is_named())
             && clients.user.matches(&self.user)
             && (clients.agent.matches(&self.agent) || clients.agent.matches(program))
             && !self.is_exempt()
@@ -83,13 +84,15 @@ pub(super) struct Subject {
     pub namespace: String,
     pub name: String,
     /// Only if the name is random.
-    pub generate_name: String,
+    generate_name: String,
+    /// Whether the object is known, and not only its name.
+    has_object: bool,
     /// Whether the write names a resource version.
     pub has_precondition: bool,
     /// Whether the write creates an object with a controller, or changes the status of a custom resource.
     pub is_typical_of_controller: bool,
-    /// The duration of the Lease that the write renews.
-    pub renewal: Option<Duration>,
+    /// The holder and the duration of the Lease that the write renews.
+    pub renewal: Option<(String, Duration)>,
 }
 
 impl Subject {
@@ -114,7 +117,9 @@ impl Subject {
             name: shortened(name),
             generate_name: shortened(if name.is_empty() { metadata.generate_name() } else { "" }),
             has_precondition: has_precondition(request.verb(), &body),
-            is_typical_of_controller: false,
+            has_object: request.name().is_empty(),
+            is_typical_of_controller: (request.verb() == "create" && has_controller(&body))
+                || (request.is_custom() && request.subresource() == "status"),
             renewal: None,
         }
     }
@@ -130,16 +135,27 @@ impl Subject {
         let is_generated = metadata.name().len() == prefix.len().min(GENERATED_PREFIX) + GENERATED_SUFFIX;
         self.name = metadata.name().into();
         self.generate_name = if is_generated { prefix.into() } else { String::new() };
-
-        let has_controller = metadata.owner_references().iter().any(|owner| owner.controller() == Some(true));
-        self.is_typical_of_controller =
-            (old.is_null() && has_controller) || (self.is_custom && self.subresource == "status");
+        self.has_object = true;
+        self.is_typical_of_controller |= old.is_null() && has_controller(new);
 
         let lease = Lease::of(old).spec();
         let holder = lease.holder_identity().filter(|holder| !holder.is_empty());
         let is_renewed = self.is_lease() && holder.is_some() && holder == Lease::of(new).spec().holder_identity();
         let seconds = lease.lease_duration_seconds().filter(|_| is_renewed);
-        self.renewal = seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
+        self.renewal = holder
+            .zip(seconds)
+            .map(|(holder, seconds)| (shortened(holder), Duration::from_secs(seconds.unsigned_abs())));
+    }
+
+    /// Whether the name is a random one with such a prefix. Before the object is read, the form of the name decides.
+    pub fn is_generated_from(&self, prefixes: &Pattern) -> bool {
+        let stem = self.name.get(..self.name.len().saturating_sub(GENERATED_SUFFIX)).unwrap_or_default();
+        let prefix = if self.has_object { &self.generate_name } else { stem };
+        !prefix.is_empty() && prefixes.matches(prefix)
+    }
+
+    pub fn is_read(&self) -> bool {
+        matches!(self.verb, "get" | "list" | "watch")
     }
 
     pub fn is_of(&self, resources: &Pattern) -> bool {
@@ -190,6 +206,10 @@ fn shortened(text: &str) -> String {
     text.chars().take(MAX_TEXT).collect()
 }
 
+fn has_controller(object: &Value) -> bool {
+    PartialObjectMetadata::of(object).metadata().owner_references().iter().any(|owner| owner.controller() == Some(true))
+}
+
 fn has_precondition(verb: &str, body: &Value) -> bool {
     match (verb, body) {
         // A `test` of the version fails with 422, which is no conflict.
@@ -206,6 +226,8 @@ fn has_precondition(verb: &str, body: &Value) -> bool {
 pub(super) fn oldest_allowed(request: InterceptedRequest<'_>) -> Option<i64> {
     let version: i64 = request.parameter("resourceVersion").parse().ok()?;
     let may_be_stale = match (request.verb(), request.parameter("resourceVersionMatch")) {
+        // kube-apiserver has no watch cache for Events.
+        _ if request.resource() == "events" && !request.is_custom() => false,
         ("get", _) => request.subresource().is_empty(),
         ("list", _) if !request.parameter("continue").is_empty() => false,
         ("list", "") => version == 0 || matches!(request.parameter("limit"), "" | "0"),

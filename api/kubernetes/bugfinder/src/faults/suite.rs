@@ -59,7 +59,7 @@ impl SuiteInterceptor {
     /// Rules that name no client apply to all remote ones. `log` gets the plan, and a line for each fault.
     pub fn new(mut plan: Plan, log: Box<dyn Fn(&str) + Send + Sync>) -> SuiteInterceptor {
         let seed = plan.seed;
-        log(&format!("{VARIABLE}='seed={seed}; {}'", Plan::new(0, plan.rules.clone())));
+        log(&format!("{VARIABLE}='{plan:#}'"));
         for rule in plan.rules.iter_mut().filter(|rule| !rule.clients.is_set()) {
             rule.clients = Clients::user("*");
         }
@@ -67,6 +67,13 @@ impl SuiteInterceptor {
         let injector = Injector::new();
         injector.set_plan(plan);
         SuiteInterceptor { injector, seed: Ok(seed), has_begun: AtomicBool::new(false), log }
+    }
+
+    /// Logs how often each rule has applied, which shows one that matches nothing.
+    pub fn log_counts(&self) {
+        for armed in &self.injector.0.state.lock().rules {
+            (self.log)(&format!("{} in total: {}", armed.injected, armed.rule));
+        }
     }
 
     /// Refuses all but gets with this message. Of a server that exits, envtest would only report a timeout.

@@ -168,7 +168,8 @@ fn set_argument(fault: &mut Fault, key: &str, value: &str) -> Result<(), String>
 fn service_accounts(list: &str) -> Result<String, String> {
     let mut users = Vec::new();
     for account in list.split(',') {
-        let (namespace, name) = account.split_once(['/', ':']).ok_or("write service-account=NAMESPACE/NAME")?;
+        let parts = account.split_once(['/', ':']).filter(|(_, name)| !name.contains(['/', ':']));
+        let (namespace, name) = parts.ok_or("write service-account=NAMESPACE/NAME")?;
         users.push(Clients::service_account(namespace, name).user.text().to_owned());
     }
     Ok(users.join(","))
@@ -200,12 +201,12 @@ fn check(rule: &Rule) -> Result<(), String> {
     }
 
     let verbs = match stage {
-        Stage::Request => [READS, WRITES].concat(),
+        Stage::Request if !rule.needs_change() => [READS, WRITES].concat(),
         Stage::Read => READS.to_vec(),
         Stage::Watch => vec!["watch"],
         _ if rule.fault == Fault::Conflict => vec!["update", "patch", "delete"],
         _ if rule.selects_renewals() => vec!["update", "patch"],
-        Stage::BeforeChange | Stage::AfterChange => WRITES.to_vec(),
+        _ => WRITES.to_vec(),
     };
     match rule.verb.text().split_terminator(',').find(|glob| !verbs.iter().any(|verb| glob_matches(glob, verb))) {
         Some(verb) => Err(format!("the verb cannot be {verb}, only {}{hint}", verbs.join(", "))),
@@ -253,9 +254,9 @@ impl fmt::Display for Rule {
 }
 
 impl fmt::Display for Plan {
-    /// The seed 0 is the default, and is left out.
+    /// The seed 0 is the default, and only the alternate form has it.
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let seed = (self.seed != 0).then(|| format!("seed={}", self.seed));
+        let seed = (self.seed != 0 || to.alternate()).then(|| format!("seed={}", self.seed));
         let parts: Vec<String> = seed.into_iter().chain(self.rules.iter().map(Rule::to_string)).collect();
         to.write_str(&parts.join("; "))
     }

@@ -35,7 +35,7 @@ pub struct TracedRequest {
     pub status: u16,
     /// Whether it changed the store.
     pub changed: bool,
-    /// Present if it changed the store, or a fault stopped it just before.
+    /// Present if it changed the store, or a fault stopped it after admission.
     pub write: Option<WriteId>,
     /// The revision of the change, or 0.
     pub revision: i64,

@@ -47,6 +47,8 @@ struct Flow {
     /// Frames with the times of their arrival.
     held: VecDeque<(Instant, Bytes)>,
     held_bytes: usize,
+    /// Whether a fault has ended the watch, so that it takes no further one.
+    has_ended: bool,
     last_event: Option<Instant>,
 }
 
@@ -73,12 +75,16 @@ impl WatchHandle {
 
     /// Begins a fault, unless that of the same rule still lasts. Returns whether it began.
     pub fn begin(&self, rule: u64, fault: &Fault) -> bool {
-        let now = Instant::now();
-        let until = fault.duration().filter(|_| !matches!(fault, Fault::DelayWatch { .. })).map(|by| now + by);
+        self.begin_at(rule, fault, Instant::now())
+    }
+
+    /// [`WatchHandle::begin`] for a fault whose time runs since `began`.
+    pub fn begin_at(&self, rule: u64, fault: &Fault, began: Instant) -> bool {
+        let until = fault.duration().filter(|_| !matches!(fault, Fault::DelayWatch { .. })).map(|by| began + by);
 
         let mut flow = self.flow.lock();
-        flow.effects.retain(|effect| effect.ends_watch() || !effect.is_over(now));
-        let is_new = flow.effects.iter().all(|effect| effect.rule != rule);
+        flow.effects.retain(|effect| effect.ends_watch() || !effect.is_over(began));
+        let is_new = !flow.has_ended && flow.effects.iter().all(|effect| effect.rule != rule);
         if is_new {
             flow.effects.push(Effect { rule, fault: fault.clone(), until });
             self.waker.wake();
@@ -158,20 +164,21 @@ impl WatchBody {
 
     fn poll_held(&mut self, context: &mut Context<'_>) -> Poll<Option<Bytes>> {
         let mut flow = self.handle.flow.lock();
-        if flow.held.is_empty() && self.events.is_none() {
+        if self.events.is_none() && flow.held.is_empty() && !flow.effects.iter().any(Effect::ends_watch) {
             return Poll::Ready(None);
         }
 
         let ending = flow.effects.iter().filter(|effect| effect.ends_watch()).min_by_key(|effect| effect.until);
         let Some(due) = ending.map_or_else(|| flow.due(), |ending| ending.until) else { return Poll::Pending };
-        if due > Instant::now() {
+        // The timeout of the watch brings its end forward.
+        if due > Instant::now() && (ending.is_none() || self.events.is_some()) {
             let timer = self.timer.insert(Box::pin(tokio::time::sleep_until(due.into())));
             ready!(timer.as_mut().poll(context));
         }
 
         if let Some(ending) = ending {
             let last = matches!(ending.fault, Fault::ExpireWatch { .. }).then(|| self.expired.clone());
-            *flow = Flow::default();
+            *flow = Flow { has_ended: true, ..Flow::default() };
             self.events = None;
             return Poll::Ready(last);
         }

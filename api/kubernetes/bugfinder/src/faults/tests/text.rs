@@ -22,6 +22,7 @@ fn a_mistake_is_named_with_its_remedy() {
         ("error verb=post", "only get, list"),
         ("error user=a service-account=b/c", "either"),
         ("error service-account=b", "NAMESPACE/NAME"),
+        ("error service-account=system:serviceaccount:a:b", "NAMESPACE/NAME"),
         ("conflict verb=create", "only update, patch, delete"),
         ("hold-watch write=1", "add of="),
         ("delay-watch by=-1s", "such as 500ms"),

@@ -96,3 +96,27 @@ async fn a_streaming_list_in_protobuf_expires_after_its_bookmark() {
     }
     assert!(stream.is_empty());
 }
+
+#[tokio::test]
+async fn a_client_with_short_watches_does_not_escape() {
+    let (injector, operator, _) = cluster("expire-watch of=secrets by=1h write=1").await;
+    let first = operator.watch("/api/v1/secrets", "").await.unwrap();
+    operator.create("a").await.ok();
+    drop(first);
+
+    let mut second = operator.watch("/api/v1/secrets", "timeoutSeconds=1").await.unwrap();
+    assert_eq!([second.next().await, second.next().await], ["ERROR 410", "end"]);
+
+    injector.release_watches();
+    let _third = operator.watch("/api/v1/secrets", "").await.unwrap();
+    poll::until(async || injector.activity().held_events == 0).await;
+}
+
+#[tokio::test]
+async fn events_are_never_stale() {
+    let (injector, operator, _) = cluster("").await;
+    for path in [MAPS, "/api/v1/events", "/apis/events.k8s.io/v1/events"] {
+        operator.get(&format!("{path}?resourceVersion=0")).await.ok();
+        assert_eq!(injector.trace().requests.pop().unwrap().may_be_stale, path == MAPS);
+    }
+}

@@ -96,6 +96,23 @@ async fn a_stopped_write_keeps_no_address_and_no_port() {
 }
 
 #[tokio::test]
+async fn a_throttled_write_is_not_charged_to_a_quota() {
+    let (_, operator, admin) = cluster("throttle write=1; throttle generate-name=web- write=2").await;
+    let quotas = "/api/v1/namespaces/default/resourcequotas";
+    let hard = json!({"configmaps": "1"});
+    admin.call("POST", quotas, &json!({"metadata": {"name": "one"}, "spec": {"hard": hard}})).await.ok();
+    let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
+    admin.call("PATCH", &format!("{quotas}/one/status"), &status).await.ok();
+    operator.get(quotas).await.ok();
+
+    let object = json!({"metadata": {"generateName": "web-"}});
+    assert_eq!(operator.call("POST", MAPS, &object).await.code, 429);
+    let created = operator.call("POST", MAPS, &object).await.ok();
+    assert_eq!(admin.create("beyond").await.code, 403);
+    assert_eq!(operator.call("DELETE", &format!("{MAPS}/{}", name(&created)), &Value::Null).await.code, 429);
+}
+
+#[tokio::test]
 async fn renewals_fail_until_the_lease_has_expired() {
     let (injector, operator, _) = cluster("lose-lease count=1").await;
     let path = "/apis/coordination.k8s.io/v1/namespaces/default/leases/leader";
@@ -115,14 +132,14 @@ async fn renewals_fail_until_the_lease_has_expired() {
     injector.set_plan("lose-lease resource=configmaps write=1".parse().unwrap());
     assert_eq!(hold("a", 3600, 3).await, 200);
     operator.create("a").await.ok();
-    assert_eq!([hold("a", 3600, 4).await, hold("b", 3600, 5).await], [500, 200]);
+    assert_eq!([hold("a", 3600, 4).await, hold("b", 3600, 5).await, hold("b", 3600, 6).await], [500, 200, 200]);
 }
 
 #[tokio::test]
 async fn clients_in_the_process_get_faults_only_by_name() {
     let (injector, _, admin) = cluster("").await;
     for (rule, user, code) in [
-        ("user=*", "system:job", 200),
+        ("user=*,other", "system:job", 200),
         ("user=system:*", "system:job", 500),
         ("user=system:*", "system:apiserver", 200),
     ] {

@@ -1,6 +1,6 @@
 """Advances a default cluster with hourly CronJobs. Fails unless each run has exactly one Job that succeeds, in time.
 
-A watch counts the Jobs, so the count does not depend on what the advance reports. The time holds for an optimised build.
+A watch counts the Jobs, independently of what the advance reports. The time holds for an optimised build.
 """
 
 import argparse

@@ -15,6 +15,7 @@ mod resources;
 mod sdk;
 mod terraform;
 mod time;
+mod time_steps;
 mod upgrades;
 
 use std::path::PathBuf;

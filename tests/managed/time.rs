@@ -17,7 +17,7 @@ use crate::program::Program;
 const HOUR: u64 = 3600;
 const DAY: u64 = 24 * HOUR;
 
-fn words(line: &str) -> Vec<&str> {
+pub(super) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
@@ -26,13 +26,13 @@ fn real_time() -> u64 {
 }
 
 #[track_caller]
-fn seconds(time: &str) -> u64 {
+pub(super) fn seconds(time: &str) -> u64 {
     let time: SystemTime = timestamp::parse(time).unwrap_or_else(|| panic!("{time:?} is no time"));
     time.duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
 }
 
 /// A region with the cluster `c`. `None` without kubectl.
-fn start() -> Option<(Region, Kubectl)> {
+pub(super) fn start() -> Option<(Region, Kubectl)> {
     let region = Region::start(&[]);
     region.run(&words("create c --nodes 1"));
     let kubectl = Kubectl::new(&region.credentials("c"))?;
@@ -41,20 +41,20 @@ fn start() -> Option<(Region, Kubectl)> {
 
 /// Returns what `advance` reports.
 #[track_caller]
-fn advance(region: &Region, duration: &str) -> Value {
+pub(super) fn advance(region: &Region, duration: &str) -> Value {
     let mut clock: Value = serde_json::from_str(&region.run(&["advance", "c", duration, "-o", "json"])).expect("JSON");
     assert_eq!(clock["advance"]["unsettled"], json!({}));
     clock["advance"].take()
 }
 
 #[track_caller]
-fn field(kubectl: &Kubectl, objects: &str, path: &str) -> String {
+pub(super) fn field(kubectl: &Kubectl, objects: &str, path: &str) -> String {
     kubectl.ok(&words(&format!("get {objects} -o jsonpath={{{path}}}")))
 }
 
 /// A time of each of some objects, in order.
 #[track_caller]
-fn times(kubectl: &Kubectl, objects: &str, path: &str) -> Vec<u64> {
+pub(super) fn times(kubectl: &Kubectl, objects: &str, path: &str) -> Vec<u64> {
     let mut times: Vec<u64> =
         field(kubectl, objects, &format!(".items[*].{path}")).split_whitespace().map(seconds).collect();
     times.sort_unstable();
@@ -62,7 +62,7 @@ fn times(kubectl: &Kubectl, objects: &str, path: &str) -> Vec<u64> {
 }
 
 /// The time of the API server.
-fn time_of(kubectl: &Kubectl) -> u64 {
+pub(super) fn time_of(kubectl: &Kubectl) -> u64 {
     let command = words("create configmap probe --dry-run=server -o jsonpath={.metadata.creationTimestamp}");
     poll::until("the API server responds", CHANGE, || match kubectl.run(&command) {
         (true, time) if timestamp::parse(&time).is_some() => Ok(seconds(&time)),
@@ -82,7 +82,7 @@ fn create_hourly(kubectl: &Kubectl) -> u64 {
     first * 60
 }
 
-fn apply(kubectl: &Kubectl, manifest: &str) {
+pub(super) fn apply(kubectl: &Kubectl, manifest: &str) {
     let (is_applied, output) = kubectl.piped(&words("apply -f -"), manifest);
     assert!(is_applied, "{output}");
 }

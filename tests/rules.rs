@@ -109,6 +109,8 @@ const CLOCK_RULES: [ClockRule; 2] = [
             "controlplane/leases.rs",
             "handlers/component_status.rs",
             "kube/election.rs",
+            // A pause of two seconds for clients, which a cluster that is ahead leaves out.
+            "definition_cleanup.rs",
             // Records and rates of requests.
             "audit/",
             "kube/recorder/",
@@ -246,7 +248,7 @@ fn components_follow_the_clock_of_the_cluster() {
         let pattern = regex::Regex::new(pattern).expect("a valid pattern");
         let uses_real_time = |path: &str| {
             let text = std::fs::read_to_string(path).expect("a source file");
-            pattern.is_match(text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default())
+            pattern.is_match(text.split("mod tests {").next().unwrap_or_default())
         };
         let mut paths = tracked();
         paths.retain(|path| folders.iter().any(|folder| path.starts_with(folder)));

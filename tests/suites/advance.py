@@ -1,6 +1,6 @@
 """Advances a default cluster with hourly CronJobs. Fails unless each run has exactly one Job that succeeds, in time.
 
-A watch counts the Jobs, so the count does not depend on what the advance reports. The time holds for an optimised build.
+A watch counts the Jobs, independently of what the advance reports. The time holds for an optimised build.
 """
 
 import argparse
@@ -54,7 +54,11 @@ class SucceededJobs(threading.Thread):
 
 def cron_job(name: str, minute: int) -> dict[str, Any]:
     pod = {"restartPolicy": "Never", "containers": [{"name": "job", "image": "busybox", "command": ["echo", "done"]}]}
-    spec = {"schedule": f"{minute} * * * *", "timeZone": "Etc/UTC", "jobTemplate": {"spec": {"template": {"spec": pod}}}}
+    spec = {
+        "schedule": f"{minute} * * * *",
+        "timeZone": "Etc/UTC",
+        "jobTemplate": {"spec": {"template": {"spec": pod}}},
+    }
     return {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec}
 
 

@@ -22,14 +22,14 @@ use crate::{interval, shutdown};
 
 /// First and longest pause between two looks at the clock.
 const POLL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(200));
-/// A wait for an operation is mentioned after this time. Those of the autoscaler are shorter.
+/// The cause of a wait is mentioned after this time. Operations of the autoscaler are shorter.
 const LONG_WAIT: Duration = Duration::from_secs(10);
 const DAY: u64 = 24 * 3600;
 
 #[derive(Args)]
 #[command(allow_missing_positional = true)]
 pub struct AdvanceFlags {
-    /// Name of the cluster [default: that of the current context, or the only one].
+    /// Name of the cluster [default: that of the current context; without one, the only cluster].
     #[arg(value_parser = names::parse)]
     name: Option<String>,
     /// Time that passes in the cluster, such as 90s, 12h, 30d or 1d12h.
@@ -173,6 +173,7 @@ async fn follow(clusters: &Clusters<'_>, name: &str, duration: Duration) -> Resu
     let mut progress = Progress::new(unit, duration.as_secs() / length);
     let mut pause = POLL.0;
     let mut last_step = Some(Instant::now());
+    let mut unexplained = Some(Instant::now());
     let lost = || format!("the advance cannot be followed; `kelson cluster show {name}` has its state");
     loop {
         let advance = Clock::deserialize(&properties)?.advance.filter(|advance| Some(&advance.name) == own.as_ref());
@@ -182,10 +183,15 @@ async fn follow(clusters: &Clusters<'_>, name: &str, duration: Duration) -> Resu
             return Ok(properties);
         }
         progress.set(advance.advanced_seconds / length);
+        if let Some((timer, stops)) = advance.stops.iter().max_by_key(|(_, stops)| **stops)
+            && unexplained.take_if(|since| since.elapsed() > LONG_WAIT).is_some()
+        {
+            progress.note(&format!("most stops so far are for the timer \"{timer}\": {stops}"));
+        }
         match advance.waits_for {
             None => last_step = Some(Instant::now()),
             Some(state) if last_step.take_if(|last| last.elapsed() > LONG_WAIT).is_some() => {
-                eprintln!("the advance waits while {name} is {}", state.to_lowercase());
+                progress.note(&format!("the advance waits while {name} is {}", state.to_lowercase()));
             }
             Some(_) => {}
         }

@@ -100,6 +100,14 @@ fn an_advance_runs_each_cron_job_at_its_time() {
     assert!(ends.len() == 6 && ends.iter().zip(&runs).all(|(end, run)| (60..70).contains(&(end - run))), "{ends:?}");
     let shown: Value = serde_json::from_str(&region.run(&words("show c"))).expect("JSON");
     assert!(shown["clock"]["offsetSeconds"].as_u64() > Some(5 * HOUR), "{shown}");
+
+    // The current context may be that of `kelson dev`, and an advance cannot be undone.
+    let contexts = region.folder.path().join("contexts");
+    std::fs::write(&contexts, "{apiVersion: v1, kind: Config, current-context: other}").expect("a file");
+    let refused = region.cluster(&words("advance 1h"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("name one: c"), "{refused:?}");
+    std::fs::remove_file(contexts).expect("a file");
+    region.run(&words("advance 1s"));
 }
 
 #[test]

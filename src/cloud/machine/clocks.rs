@@ -9,6 +9,7 @@ use kelson_host::clock_offset::{self, OffsetFile};
 use kelson_managed::region::{ClockHost, HostError, StepCounts, async_trait};
 use kelson_wire::kube::BoxError;
 use parking_lot::Mutex;
+use tokio::task::block_in_place;
 
 use super::{Machine, Processes, Running, failed};
 use crate::cloud::clock_requests::ClockRequest;
@@ -65,8 +66,10 @@ impl Link<'_> {
 #[async_trait]
 impl time::Processes for Link<'_> {
     async fn call(&mut self, to: Process, request: Request) -> Result<Reply, BoxError> {
-        if let Some(time) = request.time() {
-            self.file.raise(ahead(time))?;
+        match request.time().map(ahead) {
+            Some(offset) if self.file.needs_sync(offset) => block_in_place(|| self.file.raise(offset))?,
+            Some(offset) => self.file.raise(offset)?,
+            None => {}
         }
         Ok(self.send(to, &ClockRequest::Advance(request)).await?)
     }
@@ -119,6 +122,8 @@ impl Machine {
             Some(advance) => advance,
             none => none.insert(Advance::begin(&mut link).await.map_err(anyhow::Error::from_boxed)?),
         };
+        let recorded = link.file.offset();
+        let began = SystemTime::now();
         let stepped = match limit {
             Some(limit) => advance.step(&mut link, limit).await,
             None => advance.settle(&mut link).await,
@@ -126,26 +131,27 @@ impl Machine {
         *is_intact = stepped.is_ok();
         clock.reading.lock().held = Some(advance.now());
         stepped.map_err(anyhow::Error::from_boxed)?;
+
+        // A new timer can end a step early. A crash must not skip the rest of it.
+        let needed = advance.now().duration_since(began).unwrap_or_default().max(recorded);
+        if needed < link.file.offset() {
+            block_in_place(|| link.file.lower(needed))?;
+        }
         Ok(advance.now())
     }
 
-    async fn end_hold(&self, uid: &str) -> Result<StepCounts> {
+    async fn end_hold(&self, uid: &str) -> Result<()> {
         let clock = self.clock(uid)?;
         let mut hold = clock.hold.lock().await;
-        let mut counts = StepCounts::default();
-        let Some(Hold { mut file, advance, is_intact }) = hold.take() else { return Ok(counts) };
+        let Some(Hold { mut file, advance, is_intact }) = hold.take() else { return Ok(()) };
         let running = self.running(uid);
         let processes = running.processes.lock().await;
         let mut link = Link { processes: &processes, file: &mut file };
 
-        let mut ended = None;
-        if let Some(mut advance) = advance {
-            counts.stops = advance.summary().stops.clone();
-            counts.unsettled = advance.summary().unsettled.clone();
-            if is_intact {
-                ended = advance.end(&mut link).await.ok();
-            }
-        }
+        let ended = match advance {
+            Some(mut advance) if is_intact => advance.end(&mut link).await.ok(),
+            _ => None,
+        };
         let offset = ended.unwrap_or(link.file.offset());
         if ended.is_none() {
             for process in [Process::ControlPlane, Process::Nodes] {
@@ -154,7 +160,7 @@ impl Machine {
             }
         }
         *clock.reading.lock() = Reading { offset, held: None };
-        file.finish(offset).map(|()| counts)
+        block_in_place(|| file.finish(offset))
     }
 }
 
@@ -167,9 +173,8 @@ impl ClusterClock {
 
 #[async_trait]
 impl ClockHost for Machine {
-    fn offset(&self, uid: &str) -> Duration {
-        // A file that cannot be read is reported when its cluster starts.
-        self.clock(uid).map_or(Duration::ZERO, |clock| clock.offset())
+    fn offset(&self, uid: &str) -> Result<Duration, HostError> {
+        self.clock(uid).map(|clock| clock.offset()).map_err(failed)
     }
 
     async fn step(&self, uid: &str, limit: Option<u64>) -> Result<u64, HostError> {
@@ -178,7 +183,17 @@ impl ClockHost for Machine {
         Ok(u64::try_from(reached.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX))
     }
 
-    async fn release(&self, uid: &str) -> Result<StepCounts, HostError> {
+    async fn counts(&self, uid: &str) -> StepCounts {
+        let mut counts = StepCounts::default();
+        let Ok(clock) = self.clock(uid) else { return counts };
+        if let Some(Hold { advance: Some(advance), .. }) = &*clock.hold.lock().await {
+            counts.stops.clone_from(&advance.summary().stops);
+            counts.unsettled.clone_from(&advance.summary().unsettled);
+        }
+        counts
+    }
+
+    async fn release(&self, uid: &str) -> Result<(), HostError> {
         self.end_hold(uid).await.map_err(failed)
     }
 }

@@ -37,7 +37,8 @@ fn boot_id() -> String {
 /// If the file cannot be read.
 pub fn load(folder: &Path) -> Result<Duration> {
     let path = folder.join(NAME);
-    read(&path, &boot_id()).with_context(|| format!("cannot read {}", path.display()))
+    let remedy = "restore it, or delete it to take the cluster back to the machine's time";
+    read(&path, &boot_id()).with_context(|| format!("cannot read {} ({remedy})", path.display()))
 }
 
 fn read(path: &Path, boot: &str) -> Result<Duration> {
@@ -95,8 +96,21 @@ impl OffsetFile {
         if offset <= self.content.offset {
             return Ok(());
         }
-        let limit = if offset > self.content.limit { offset + RESERVE } else { self.content.limit };
+        let limit = if self.needs_sync(offset) { offset + RESERVE } else { self.content.limit };
         self.write(offset, limit)
+    }
+
+    /// Whether [`OffsetFile::raise`] waits for the disk.
+    pub fn needs_sync(&self, offset: Duration) -> bool {
+        offset > self.content.limit
+    }
+
+    /// Records a smaller offset, after a step that has ended earlier than planned.
+    ///
+    /// # Errors
+    /// If the write fails.
+    pub fn lower(&mut self, offset: Duration) -> Result<()> {
+        self.write(offset, self.content.limit.min(offset + RESERVE))
     }
 
     /// Records the offset that the cluster's clock runs with from now on.
@@ -138,6 +152,10 @@ mod tests {
         for step in 1..200_u64 {
             let limit = file.content.limit;
             offset += Duration::from_millis(step.pow(5) % 600_000);
+            if step % 23 == 0 {
+                file.raise(offset * 100).unwrap();
+                file.lower(offset).unwrap();
+            }
             file.raise(offset).unwrap();
             file.raise(offset / 2).unwrap();
             if file.content.limit != limit {

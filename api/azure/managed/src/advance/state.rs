@@ -15,7 +15,7 @@ pub(crate) struct Advance {
     pub id: String,
     pub from: u64,
     pub to: u64,
-    /// As in `StepCounts`. They are complete at the end.
+    /// As in `StepCounts`.
     pub stops: BTreeMap<String, u64>,
     pub unsettled: BTreeMap<String, u64>,
     pub cancel: CancellationToken,

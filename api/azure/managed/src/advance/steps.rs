@@ -10,7 +10,7 @@ use crate::autoscaler;
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
-use crate::region::{ClockHost, Region, host_failed, now};
+use crate::region::{ClockHost, Region, StepCounts, host_failed, now};
 
 /// Largest offset of a clock. Times in nanoseconds since 1970 overflow in 2262.
 const MAX_OFFSET: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
@@ -48,9 +48,9 @@ fn check(cluster: &Cluster) -> ArmResult<()> {
 }
 
 impl Region {
-    /// How far the clock of a cluster is ahead of the machine's.
+    /// How far the clock of a cluster is ahead of the machine's. A cluster whose offset is unknown does not start.
     pub(crate) fn clock_offset(&self, uid: &str) -> Duration {
-        self.host.clock_host().map_or(Duration::ZERO, |host| host.offset(uid))
+        self.host.clock_host().and_then(|host| host.offset(uid).ok()).unwrap_or_default()
     }
 
     /// The time of a cluster, in milliseconds since 1970.
@@ -82,7 +82,17 @@ impl Region {
 
         let region = self.clone();
         let uid = cluster.uid.clone();
-        let stepper = Stepper { region, key: cluster.key(), uid, advance, settled: None, last_scan: 0, next_scan: 0 };
+        let stepper = Stepper {
+            region,
+            key: cluster.key(),
+            uid,
+            advance,
+            settled: None,
+            last_scan: 0,
+            next_scan: 0,
+            counted: StepCounts::default(),
+            has_moved: false,
+        };
         tokio::spawn(stepper.run().boxed());
         Ok(())
     }
@@ -98,6 +108,9 @@ struct Stepper {
     settled: Option<u64>,
     last_scan: u64,
     next_scan: u64,
+    /// The scans, and the steps before the clock was last released.
+    counted: StepCounts,
+    has_moved: bool,
 }
 
 impl Stepper {
@@ -125,13 +138,22 @@ impl Stepper {
 
     async fn release(&mut self) -> ArmResult<()> {
         self.settled = None;
-        let counts = self.region.clock_host()?.release(&self.uid).await.map_err(host_failed)?;
+        self.counted = self.publish_counts().await?;
+        self.region.clock_host()?.release(&self.uid).await.map_err(host_failed)
+    }
+
+    /// Shows clients the steps so far, and returns them.
+    async fn publish_counts(&self) -> ArmResult<StepCounts> {
+        let held = self.region.clock_host()?.counts(&self.uid).await;
+        let mut all = self.counted.clone();
+        for (sums, counts) in [(&mut all.stops, held.stops), (&mut all.unsettled, held.unsettled)] {
+            counts.into_iter().for_each(|(name, count)| *sums.entry(name).or_default() += count);
+        }
         self.region.advances.update(&self.uid, |advance| {
-            for (sums, counts) in [(&mut advance.stops, counts.stops), (&mut advance.unsettled, counts.unsettled)] {
-                counts.into_iter().for_each(|(name, count)| *sums.entry(name).or_default() += count);
-            }
+            advance.stops.clone_from(&all.stops);
+            advance.unsettled.clone_from(&all.unsettled);
         });
-        Ok(())
+        Ok(all)
     }
 
     async fn take_steps(&mut self) -> ArmResult<()> {
@@ -178,17 +200,19 @@ impl Stepper {
             let quiet = quiet.ok_or_else(|| ArmError::internal("The autoscaler has not started."))?;
             self.last_scan = present;
             self.next_scan = present.saturating_add(milliseconds(quiet));
-            region.advances.update(&self.uid, |advance| *advance.stops.entry(SCANS.into()).or_default() += 1);
+            *self.counted.stops.entry(SCANS.into()).or_default() += 1;
             return Ok(());
         }
 
-        if host.offset(&self.uid).is_zero() {
+        // An operation can add uses while the offset is still zero.
+        if !self.has_moved || region.clock_offset(&self.uid).is_zero() {
             region.shift_usage(&self.uid, self.advance.from).await?;
         }
         let reached = host.step(&self.uid, Some(scan.min(self.advance.to))).await.map_err(host_failed)?;
         // The step has ended at the scan, or at a timer that may have changed the cluster.
         self.next_scan = reached;
         self.settled = Some(reached);
-        Ok(())
+        self.has_moved = true;
+        self.publish_counts().await.map(drop)
     }
 }

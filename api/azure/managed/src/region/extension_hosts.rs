@@ -66,14 +66,17 @@ pub trait SleepHost: Send + Sync {
 pub trait ClockHost: Send + Sync {
     /// How far the clock of a cluster is ahead of the machine's, also while it has no process. A fork begins with the
     /// offset of its source.
-    fn offset(&self, uid: &str) -> Duration;
+    fn offset(&self, uid: &str) -> Result<Duration, HostError>;
 
     /// Holds the clock. With a `limit`, moves it to the cluster's next timer, or to the limit if that comes first.
     /// Returns the time when the cluster has done what is due.
     async fn step(&self, uid: &str, limit: Option<u64>) -> Result<u64, HostError>;
 
-    /// Lets the clock run, if it is held. Returns the counts since it was held.
-    async fn release(&self, uid: &str) -> Result<StepCounts, HostError>;
+    /// The steps since the clock was held.
+    async fn counts(&self, uid: &str) -> StepCounts;
+
+    /// Lets the clock run, if it is held.
+    async fn release(&self, uid: &str) -> Result<(), HostError>;
 }
 
 /// Numbers of steps of a clock.

@@ -103,10 +103,7 @@ impl Region {
     /// Deletes a cluster with its processes, data, VMs, child resources and node resource group.
     pub(super) async fn delete_cluster(&self, key: &str) -> ArmResult<()> {
         let Some(cluster) = self.clusters.get(key) else { return Ok(()) };
-        // The usage ends by the cluster's clock, which goes with its data.
-        self.record_usage(&cluster, true).await?;
         self.host.delete(&cluster.uid).await.map_err(host_failed)?;
-        // A start of the region may have recorded a use meanwhile.
         self.record_usage(&cluster, true).await?;
         for vm in self.vms(&cluster) {
             self.nodes.delete(&vm_key(&cluster, &vm.name)).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kelson_common::clock::SAVE_INTERVAL;
 use serde_json::{Value, json};
 
+use super::control_plane::host_failed;
 use super::usage_record::{Shift, UsageRecord, offset_seconds, seconds};
 use super::{Region, now};
 use crate::backup::format_time;
@@ -25,7 +26,8 @@ impl Region {
     pub(crate) async fn record_usage(&self, cluster: &Cluster, is_gone: bool) -> ArmResult<()> {
         let uses = if is_gone { BTreeMap::new() } else { self.uses(cluster) };
         let prefix = format!("{}/", cluster.uid);
-        let offset = offset_seconds(self.clock_offset(&cluster.uid));
+        let offset = self.host.clock_host().filter(|_| !is_gone).map(|host| host.offset(&cluster.uid));
+        let offset = offset.transpose().map_err(host_failed)?.map_or(0, offset_seconds);
         for (id, record) in self.usage.list(&prefix) {
             let lifetime = &record.lifetime;
             if lifetime.end.is_none() && !uses.contains_key(&id) {
@@ -39,6 +41,12 @@ impl Region {
                     record.end(seconds(end), &self.clock);
                 });
                 ended.await?;
+            }
+            if is_gone && record.shift.is_some_and(|shift| shift.deleted.is_none()) {
+                let deleted = Some(seconds(self.clock.latest()));
+                self.usage
+                    .update(&id, |record| record.shift.iter_mut().for_each(|shift| shift.deleted = deleted))
+                    .await?;
             }
         }
         for (id, lifetime) in uses {
@@ -159,8 +167,8 @@ impl Region {
     pub(crate) async fn review_usage(&self) -> ArmResult<()> {
         let oldest = seconds(self.clock.earliest()) - RETENTION;
         for (id, record) in self.usage.list("") {
-            let offset = record.shift.map_or(0, |shift| shift.end_offset);
-            if record.lifetime.end.is_some_and(|end| end + offset < oldest) {
+            let end = record.shifted().map_or(record.lifetime.end, |shifted| shifted.end);
+            if end.is_some_and(|end| end < oldest) {
                 self.usage.delete(&id).await?;
             } else if record.is_in_doubt() && self.clock.is_trusted() {
                 self.usage.update(&id, |record| record.settle(&self.clock)).await?;

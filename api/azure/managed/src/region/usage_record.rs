@@ -36,6 +36,8 @@ pub(super) struct Shift {
     pub begin_offset: Timestamp,
     /// It counts when the use has ended.
     pub end_offset: Timestamp,
+    /// The machine's time at the deletion of the cluster. Later times are not billed.
+    pub deleted: Option<Timestamp>,
 }
 
 /// An offset in seconds. It is rounded up, so that a use lasts at least until the cluster's present second.
@@ -82,7 +84,7 @@ impl UsageRecord {
     pub fn shifted(&self) -> Option<Lifetime> {
         let shift = self.shift?;
         let begin = self.lifetime.begin.max(shift.since) + shift.begin_offset;
-        let end = self.lifetime.end.map(|end| end + shift.end_offset);
+        let end = self.lifetime.end.map(|end| (end + shift.end_offset).min(shift.deleted.unwrap_or(Timestamp::MAX)));
         Some(Lifetime { begin, end, ..self.lifetime.clone() })
     }
 

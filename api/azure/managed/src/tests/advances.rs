@@ -11,8 +11,8 @@ const OTHER: &str = "/resourceGroups/g/providers/Microsoft.ContainerService/mana
 
 #[async_trait::async_trait]
 impl ClockHost for FakeHost {
-    fn offset(&self, uid: &str) -> Duration {
-        Duration::from_millis(self.0.lock().offsets.get(uid).copied().unwrap_or(0))
+    fn offset(&self, uid: &str) -> Result<Duration, HostError> {
+        Ok(Duration::from_millis(self.0.lock().offsets.get(uid).copied().unwrap_or(0)))
     }
 
     async fn step(&self, uid: &str, limit: Option<u64>) -> Result<u64, HostError> {
@@ -24,8 +24,12 @@ impl ClockHost for FakeHost {
         Ok(now() + *offset)
     }
 
-    async fn release(&self, _: &str) -> Result<StepCounts, HostError> {
-        Ok(StepCounts::default())
+    async fn release(&self, _: &str) -> Result<(), HostError> {
+        Ok(())
+    }
+
+    async fn counts(&self, _: &str) -> StepCounts {
+        StepCounts::default()
     }
 }
 
@@ -103,10 +107,7 @@ async fn after_random_changes_and_advances_each_cluster_is_billed_by_its_own_clo
             assert_eq!(api.vm_seconds("c")[0], naive, "seed {seed}, round {round}");
         }
         assert_eq!(api.region.operations.list("").len(), operations, "no record has become old");
-
-        api.ok("DELETE", CLUSTER, Value::Null).await;
-        api.settled(CLUSTER).await;
-        assert_eq!([api.vm_seconds("c")[0], api.vm_seconds("other")[0]], [naive, time - START], "seed {seed}");
+        assert_eq!(api.vm_seconds("other")[0], time - START, "seed {seed}");
     }
 }
 
@@ -129,6 +130,15 @@ async fn an_advance_leaves_closed_invoices_and_later_reserved_hours_alone() {
     assert_eq!(api.vm_seconds("c"), [2 * (40 * DAY + 7200), 3600]);
     let present = api.region.invoice("2026-11", false).unwrap();
     assert!(present["advancedUntil"].as_str().unwrap().starts_with("2026-12-11T02:00:00"), "{present}");
+
+    // A deleted cluster has no future.
+    api.change("PUT", "/agentPools/work", json!({"properties": {"count": 0}})).await;
+    api.change("PUT", "/agentPools/work", json!({"properties": {"count": 3}})).await;
+    api.ok("DELETE", CLUSTER, Value::Null).await;
+    api.settled(CLUSTER).await;
+    assert_eq!(api.vm_seconds("c"), [2 * 7200, 3600]);
+    assert_eq!(api.region.invoice("2026-10", false).unwrap(), closed);
+    assert_eq!(api.region.invoice("2026-11", true).unwrap()["advancedUntil"], Value::Null);
 }
 
 #[tokio::test]

@@ -51,6 +51,14 @@ impl SearchPath {
         self.files.iter().find(|file| file.exists()).or(self.files.last()).map(PathBuf::as_path)
     }
 
+    /// Whether a file names a current context, or cannot be read.
+    pub(crate) fn may_have_current_context(&self) -> bool {
+        let has_none = |file: &PathBuf| {
+            super::file::read(file).is_ok_and(|config| config.current_context().is_none_or(str::is_empty))
+        };
+        !self.files().iter().all(has_none)
+    }
+
     /// [`SearchPath::rest_config`] for a caller that uses no proxy.
     ///
     /// # Errors

@@ -76,8 +76,8 @@ impl Clusters<'_> {
         bail!("there is no cluster {name} in the resource group {}{hint}", self.group)
     }
 
-    /// The document of the cluster that the current context leads to, or else of the only one. Without `is_of_group` it
-    /// can be in any resource group.
+    /// The document of the cluster that the current context leads to; without such a context, of the only one. Without
+    /// `is_of_group` it can be in any resource group.
     pub async fn current(&self, is_of_group: bool, search: &SearchPath) -> Result<Value> {
         let mut all = if is_of_group { self.list().await? } else { self.session.client.all_clusters().await? };
         let authority = search.rest_config(None, None).ok().map(|context| context.config.certificate_authority);
@@ -87,7 +87,8 @@ impl Clusters<'_> {
             own.is_some_and(|own| Some(own.certificate_authority) == authority)
         };
         let clusters = ManagedCluster::of_slice(&all);
-        if let Some(place) = clusters.iter().position(is_current).or((all.len() == 1).then_some(0)) {
+        let is_only = all.len() == 1 && !search.may_have_current_context();
+        if let Some(place) = clusters.iter().position(is_current).or(is_only.then_some(0)) {
             return Ok(all.swap_remove(place));
         }
 

@@ -99,16 +99,18 @@ impl RegionAccount {
         self.get(&managed_path(group, name)).await
     }
 
-    /// Seconds that the clock of a cluster is ahead; 0 if the user may not read that.
-    pub async fn clock_offset(&self, group: &str, name: &str) -> i64 {
+    /// Seconds that the clock of a cluster is ahead, if the user can read that.
+    pub async fn clock_offset(&self, group: &str, name: &str) -> Option<i64> {
         let clock = self.get::<Clock>(&format!("{}/clocks/default", managed_path(group, name))).await;
-        clock.map_or(0, |clock| clock.properties().offset_seconds())
+        clock.ok().map(|clock| clock.properties().offset_seconds())
     }
 
     /// A cluster's API server, with the credentials that the region gives this user.
     pub async fn cluster(&self, group: &str, name: &str) -> Result<Arc<ClusterAccount>, Failure> {
         let account = self.connect(group, name).await?;
-        account.set_clock_offset(self.clock_offset(group, name).await);
+        if let Some(offset) = self.clock_offset(group, name).await {
+            account.set_clock_offset(offset);
+        }
         Ok(account)
     }
 

@@ -30,7 +30,7 @@ pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Re
         StatusLevel::Trouble | StatusLevel::Risk => last_error(request, &cluster).await?,
         _ => String::new(),
     };
-    let offset = request.account.clock_offset(group, name).await;
+    let offset = request.account.clock_offset(group, name).await.unwrap_or(0);
     let properties = cluster.properties();
     let tags = cluster.tags();
     let body = html! {

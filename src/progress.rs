@@ -77,11 +77,6 @@ impl Progress {
         self.bar.suspend(|| eprintln!("{line}"));
     }
 
-    /// Prints a line above the bar.
-    pub fn note(&self, line: &str) {
-        self.bar.suspend(|| eprintln!("{line}"));
-    }
-
     /// Removes the bar.
     pub fn finish(self) {
         self.bar.finish_and_clear();

@@ -186,12 +186,12 @@ async fn follow(clusters: &Clusters<'_>, name: &str, duration: Duration) -> Resu
         if let Some((timer, stops)) = advance.stops.iter().max_by_key(|(_, stops)| **stops)
             && unexplained.take_if(|since| since.elapsed() > LONG_WAIT).is_some()
         {
-            progress.note(&format!("most stops so far are for the timer \"{timer}\": {stops}"));
+            progress.print(&format!("most stops so far are for the timer \"{timer}\": {stops}"));
         }
         match advance.waits_for {
             None => last_step = Some(Instant::now()),
             Some(state) if last_step.take_if(|last| last.elapsed() > LONG_WAIT).is_some() => {
-                progress.note(&format!("the advance waits while {name} is {}", state.to_lowercase()));
+                progress.print(&format!("the advance waits while {name} is {}", state.to_lowercase()));
             }
             Some(_) => {}
         }

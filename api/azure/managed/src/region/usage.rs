@@ -43,7 +43,7 @@ impl Region {
                 ended.await?;
             }
             if is_gone && record.shift.is_some_and(|shift| shift.deleted.is_none()) {
-                let deleted = Some(seconds(self.clock.latest()));
+                let deleted = Some(seconds(if self.clock.is_trusted() { now() } else { self.clock.latest() }));
                 self.usage
                     .update(&id, |record| record.shift.iter_mut().for_each(|shift| shift.deleted = deleted))
                     .await?;

@@ -84,7 +84,15 @@ struct ClockRule {
     exceptions: &'static [&'static str],
 }
 
-const CLOCK_RULES: [ClockRule; 2] = [
+/// The components whose timers an advance has to see.
+const WITH_TIMERS: &[&str] = &[
+    "api/kubernetes/controllers/src/",
+    "api/kubernetes/scheduler/src/",
+    "api/shared/protocols/src/kube/",
+    "nodesim/src/",
+];
+
+const CLOCK_RULES: [ClockRule; 3] = [
     ClockRule {
         folders: &[
             "api/kubernetes/apiserver/",
@@ -119,21 +127,41 @@ const CLOCK_RULES: [ClockRule; 2] = [
         ],
     },
     ClockRule {
-        folders: &["api/kubernetes/controllers/src/", "api/kubernetes/scheduler/src/", "nodesim/src/"],
-        pattern: r"time::(\{[^}]*)?(Instant|sleep|interval)",
+        folders: WITH_TIMERS,
+        pattern: r"time::(\{[^}]*)?(sleep|interval|timeout)\w*(\([^A-Z]|[,;}])|time::(sleep|interval)",
+        // Waits for other processes, batches, and streams to clients. A timeout of a constant length is allowed.
         exceptions: &[
-            // Waits for other processes, and streams to clients.
             "controllers/src/context.rs",
             "discovery/",
             "driver/node_connections.rs",
-            "driver/simulator.rs",
             "extenders/",
             "garbage_collector/monitors.rs",
+            "kube/election.rs",
+            "kube/informer.rs",
+            "kube/recorder/",
+            "kube/reflector.rs",
             "kubelet/logs.rs",
             "kubelet/play.rs",
             "local_process/",
             "reflectors.rs",
             "shell/session/",
+        ],
+    },
+    ClockRule {
+        folders: WITH_TIMERS,
+        pattern: r"time::(\{[^}]*)?Instant",
+        exceptions: &[
+            // The deadlines of such waits.
+            "controllers/src/context.rs",
+            "discovery/",
+            "driver/simulator.rs",
+            "extenders/",
+            "garbage_collector/monitors.rs",
+            "kube/election.rs",
+            "kube/recorder/",
+            "kube/reflector.rs",
+            "kubelet/play.rs",
+            "reflectors.rs",
             // Latencies for metrics, the pacer's type of time, and the pause after a panic.
             "scheduler/src/binding.rs",
             "scheduler/src/driver/",
@@ -252,7 +280,9 @@ fn components_follow_the_clock_of_the_cluster() {
         };
         let mut paths = tracked();
         paths.retain(|path| folders.iter().any(|folder| path.starts_with(folder)));
-        paths.retain(|path| path.ends_with(".rs") && !is_test(path) && uses_real_time(path));
+        paths.retain(|path| {
+            path.ends_with(".rs") && !is_test(&path.replace("_tests", "/tests")) && uses_real_time(path)
+        });
 
         for exception in exceptions {
             assert!(paths.iter().any(|path| path.contains(exception)), "{exception} needs no exception");

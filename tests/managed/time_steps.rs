@@ -7,6 +7,10 @@ use super::{CHANGE, Region};
 use crate::kubectl::Kubectl;
 use crate::poll;
 
+fn steps(stops: &Value) -> u64 {
+    stops.as_object().expect("counts").values().filter_map(Value::as_u64).sum()
+}
+
 #[test]
 fn heartbeats_cost_no_steps_and_only_a_lost_node_loses_its_pods() {
     let region = Region::start(&[]);
@@ -22,8 +26,7 @@ fn heartbeats_cost_no_steps_and_only_a_lost_node_loses_its_pods() {
     advance(&region, "15m");
     assert_eq!(events(), "");
     let stops = advance(&region, "30d")["stops"].take();
-    let steps: u64 = stops.as_object().expect("counts").values().filter_map(Value::as_u64).sum();
-    assert!(steps < 50, "{stops}");
+    assert!(steps(&stops) < 50, "{stops}");
     assert_eq!(transitions(), before);
 
     let node = field(&kubectl, "pod web", ".spec.nodeName");
@@ -36,6 +39,48 @@ fn heartbeats_cost_no_steps_and_only_a_lost_node_loses_its_pods() {
     let deleted = seconds(&field(&kubectl, "pod web", ".metadata.deletionTimestamp"));
     assert!((330..335).contains(&(deleted - tainted[0])), "{tainted:?}, {deleted}");
     assert!(time_of(&kubectl) > deleted + 23 * 3600);
+}
+
+#[test]
+fn polling_pauses_during_an_advance_until_something_changes() {
+    let Some((region, kubectl)) = start() else { return };
+    for command in [
+        "create namespace stuck",
+        "-n stuck create configmap kept",
+        r#"-n stuck patch configmap kept -p {"metadata":{"finalizers":["example.com/kept"]}}"#,
+        "delete namespace stuck --wait=false",
+    ] {
+        kubectl.ok(&words(command));
+    }
+    // A busy pod with the labels of the Deployment keeps it at its maximum for two days.
+    let container = json!({"name": "web", "image": "nginx", "resources": {"requests": {"cpu": "100m"}}});
+    let metadata =
+        |cpu: &str| json!({"name": "web", "labels": {"app": "web"}, "annotations": {"sim.kelson.dev/cpu": cpu}});
+    let target = json!({"type": "Utilization", "averageUtilization": 50});
+    let items = json!([
+        {"apiVersion": "v1", "kind": "Pod", "metadata": metadata("900m"),
+            "spec": {"activeDeadlineSeconds": 2 * 24 * 3600, "containers": [container]}},
+        {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {
+            "selector": {"matchLabels": {"app": "web"}},
+            "template": {"metadata": metadata("1m"), "spec": {"containers": [container]}}}},
+        {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web"}, "spec": {
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}, "maxReplicas": 3,
+            "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": target}}]}},
+    ]);
+    apply(&kubectl, &json!({"apiVersion": "v1", "kind": "List", "items": items}).to_string());
+
+    let stops = advance(&region, "3d")["stops"].take();
+    assert!(steps(&stops) < 300, "{stops}");
+    let ended = seconds(&field(&kubectl, "pod web", ".status.startTime")) + 2 * 24 * 3600;
+    let scaled = seconds(&field(&kubectl, "hpa web", ".status.lastScaleTime"));
+    assert!((ended + 280..ended + 350).contains(&scaled), "the window has 300 s: {ended}, {scaled}");
+    assert_eq!(field(&kubectl, "deployment web", ".spec.replicas"), "1");
+
+    kubectl.ok(&words("annotate pods --all --overwrite sim.kelson.dev/cpu=900m"));
+    poll::until("the autoscaler polls again", CHANGE, || match field(&kubectl, "deployment web", ".spec.replicas") {
+        replicas if replicas == "3" => Ok(()),
+        replicas => Err(replicas),
+    });
 }
 
 /// Creates Jobs that end within 15 s, each by other timers.

@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
+use crate::periodic::PausedKeys;
 use crate::queue_metrics;
 
 /// Control loop with a work queue.
@@ -22,6 +23,11 @@ pub(crate) trait Controller: Send + Sync + 'static {
 
     /// Returns the work queue.
     fn queue(&self) -> &WorkQueue;
+
+    /// Returns the objects that it does not poll during an advance of the clock, if it has such.
+    fn paused(&self) -> Option<&PausedKeys> {
+        None
+    }
 
     /// Reconciles the object with this key. Returns a delay after which to run again even if nothing changes. Failures
     /// and panics are retried with backoff.
@@ -47,6 +53,7 @@ pub(crate) trait Controller: Send + Sync + 'static {
 pub(crate) trait AnyController: Send + Sync {
     fn name(&self) -> &'static str;
     fn work_queue(&self) -> &WorkQueue;
+    fn paused_keys(&self) -> Option<&PausedKeys>;
     fn reconcile<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Duration>, Error>>;
 }
 
@@ -57,6 +64,10 @@ impl<C: Controller> AnyController for C {
 
     fn work_queue(&self) -> &WorkQueue {
         self.queue()
+    }
+
+    fn paused_keys(&self) -> Option<&PausedKeys> {
+        self.paused()
     }
 
     fn reconcile<'a>(&'a self, key: &'a Key) -> BoxFuture<'a, Result<Option<Duration>, Error>> {
@@ -78,6 +89,13 @@ pub(crate) fn start(
         // continues from there.
         spawn(tasks, shutdown, Box::pin(work(controller.clone())));
     }
+    let resume = async move {
+        match controller.paused_keys() {
+            Some(paused) => paused.resume(controller.work_queue()).await,
+            None => std::future::pending().await,
+        }
+    };
+    spawn(tasks, shutdown, Box::pin(resume));
 }
 
 /// Starts a task that ends with `shutdown`. Tokio compiles about 70 functions for each type of task, so it is boxed.

@@ -1,13 +1,20 @@
 //! Periodic work, with as few stops as possible in an advance of the cluster's clock.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::{Duration, UNIX_EPOCH};
 
 use kelson_wire::clock::{self, Instant};
+use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use parking_lot::Mutex;
+use rustc_hash::FxHashSet;
 use tokio::sync::Notify;
 
 /// Shortest period of a [`Ticker`].
 const MIN_PERIOD: Duration = Duration::from_millis(10);
+/// Period of an object in [`PausedKeys`], for changes that cause no event.
+const PAUSED_PERIOD: Duration = Duration::from_secs(6 * 3600);
 
 /// The delay until an object's next periodic run. During an advance all objects have the same times, and share stops.
 pub(crate) fn delay(period: Duration) -> Duration {
@@ -16,6 +23,44 @@ pub(crate) fn delay(period: Duration) -> Duration {
     }
     let passed = clock::since(UNIX_EPOCH).as_nanos().checked_rem(period.as_nanos()).unwrap_or(0);
     period - Duration::from_nanos(u64::try_from(passed).unwrap_or(0))
+}
+
+/// Waits until the clock is not held.
+async fn advance_ended() {
+    while clock::is_held() {
+        // The release of the clock wakes all timers, whatever their time.
+        let mut timer = pin!(clock::sleep_at_least("end of an advance", Instant::now() + PAUSED_PERIOD, None));
+        poll_fn(|context| match timer.as_mut().poll(context) {
+            Poll::Pending if clock::is_held() => Poll::Pending,
+            _ => Poll::Ready(()),
+        })
+        .await;
+    }
+}
+
+/// Objects whose polling is paused for the rest of an advance, because only an event can change its result.
+#[derive(Default)]
+pub(crate) struct PausedKeys {
+    keys: Mutex<FxHashSet<Key>>,
+    added: Notify,
+}
+
+impl PausedKeys {
+    /// Returns the delay until the object's next run.
+    pub(crate) fn pause(&self, key: &Key) -> Duration {
+        self.keys.lock().insert(key.clone());
+        self.added.notify_one();
+        delay(PAUSED_PERIOD)
+    }
+
+    /// Queues the objects after each advance. Runs until it is dropped.
+    pub(crate) async fn resume(&self, queue: &WorkQueue) {
+        loop {
+            self.added.notified().await;
+            advance_ended().await;
+            self.keys.lock().drain().for_each(|key| queue.add(key));
+        }
+    }
 }
 
 /// The ticks of a scan that mostly finds nothing.
@@ -61,14 +106,10 @@ impl Ticker {
                 self.times.lock().window_end = due + self.window;
             }
             let stop = Some(due).filter(|due| *due <= self.times.lock().window_end);
-            let mut sleep = std::pin::pin!(clock::sleep_at_least(self.name, due, stop));
-            let ticked = std::future::poll_fn(|context| match stop {
-                // The end of an advance wakes all timers. The next advance has to stop for this tick.
-                None if !clock::is_held() => std::task::Poll::Ready(false),
-                _ => sleep.as_mut().poll(context).map(|()| true),
-            });
             tokio::select! {
-                has_ticked = ticked => if has_ticked { break },
+                () = clock::sleep_at_least(self.name, due, stop) => break,
+                // The next advance has to stop for this tick.
+                () = advance_ended(), if stop.is_none() => {}
                 () = self.extended.notified() => {}
             }
         }

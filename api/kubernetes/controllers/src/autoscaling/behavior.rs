@@ -15,6 +15,10 @@ pub(super) struct History {
     recommendations: Vec<Entry>,
     added: Vec<Entry>,
     removed: Vec<Entry>,
+    /// Since when, during an advance of the clock, neither the pods nor the status have changed.
+    pub steady_since: Option<Seconds>,
+    /// The time of the last run, if those after it are left out.
+    pub paused_at: Option<Seconds>,
 }
 
 /// Reason why a number of replicas was limited or not.
@@ -35,6 +39,11 @@ const DOWN_STABILIZED: Reason = (
     "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent recommendation",
 );
+
+/// Whether a condition with this reason waits for the end of a window or of a policy's period.
+pub(super) fn is_temporary(reason: &str) -> bool {
+    [UP_LIMIT, DOWN_LIMIT, UP_STABILIZED, DOWN_STABILIZED].iter().any(|(temporary, _)| *temporary == reason)
+}
 
 /// Limits of an autoscaler.
 pub(super) struct Limits<'a> {
@@ -74,6 +83,14 @@ impl History {
     pub(super) fn begin(&mut self, replicas: i64, now: Seconds) {
         if self.recommendations.is_empty() {
             self.recommendations.push(Entry { replicas, at: now });
+        }
+    }
+
+    /// Ends a pause. The runs up to `last_skipped` would have repeated the recommendation from before it.
+    pub(super) fn resume(&mut self, last_skipped: Seconds) {
+        let paused_at = self.paused_at.take();
+        if let Some(last) = self.recommendations.last_mut().filter(|last| Some(last.at) == paused_at) {
+            last.at = last.at.max(last_skipped);
         }
     }
 

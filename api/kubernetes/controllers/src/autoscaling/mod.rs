@@ -27,7 +27,7 @@ use crate::controller::Controller;
 use crate::error::Error;
 use crate::events::Events;
 use crate::kinds::AUTOSCALERS;
-use crate::periodic;
+use crate::periodic::{self, PausedKeys};
 use crate::selector_text;
 use crate::view::{
     Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, condition, rfc3339,
@@ -92,6 +92,7 @@ pub(crate) struct Autoscalers {
     context: Arc<ControllerContext>,
     autoscalers: Arc<Informer<Autoscaler>>,
     queue: WorkQueue,
+    paused: PausedKeys,
     events: Events,
     config: Arc<Config>,
     histories: Mutex<FxHashMap<Key, History>>,
@@ -158,6 +159,7 @@ impl Autoscalers {
             context: context.clone(),
             autoscalers: context.watch(AUTOSCALERS, ListParams::default()),
             queue: WorkQueue::new(Duration::ZERO),
+            paused: PausedKeys::default(),
             events: Events::new(&context.client, "horizontal-pod-autoscaler"),
             config: config.clone(),
             histories: Mutex::default(),
@@ -175,7 +177,51 @@ impl Autoscalers {
                 }
             }
         });
+        this.on_change(&context.pods, |this, delta| {
+            if clock::is_held() {
+                delta.old.iter().chain(&delta.new).for_each(|pod| this.pod_changed(pod));
+            }
+        });
         this
+    }
+
+    /// Ends the pause of the autoscalers of a pod.
+    fn pod_changed(&self, pod: &Pod) {
+        let prefix: Key = format!("{}/", pod.metadata.namespace).into();
+        let selectors = self.selectors.lock();
+        let in_namespace = selectors.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&*prefix));
+        for (key, _) in in_namespace.filter(|(_, selector)| selector.matches(&pod.labels)) {
+            if let Some(history) = self.histories.lock().get_mut(key) {
+                history.steady_since = None;
+            }
+            self.queue.add_after(key.clone(), periodic::delay(self.config.horizontal_pod_autoscaler_sync_period));
+        }
+    }
+
+    /// Returns the delay after a run that has led to `status`. The usage of a simulated pod changes only with the pod,
+    /// so an advance of the clock leaves out the runs of an autoscaler that is steady.
+    fn next_run(&self, key: &Key, autoscaler: &Autoscaler, status: &AutoscalerStatus) -> Duration {
+        let config = &self.config;
+        let is_steady = clock::is_held()
+            && *status == autoscaler.status
+            && !has_outside_metric(autoscaler)
+            && autoscaler.spec.metrics.iter().all(|metric| metric.pods.is_none())
+            && !status.conditions.iter().any(|condition| behavior::is_temporary(&condition.reason));
+        // The samples of a new pod count only after this time.
+        let startup = config.horizontal_pod_autoscaler_cpu_initialization_period
+            + config.horizontal_pod_autoscaler_initial_readiness_delay;
+        let now = since_epoch(clock::now());
+
+        let mut histories = self.histories.lock();
+        if self.autoscalers.get(key).is_some() {
+            let history = histories.entry(key.clone()).or_default();
+            history.steady_since = is_steady.then(|| history.steady_since.unwrap_or(now));
+            if history.steady_since.is_some_and(|since| now.abs_diff(since) > startup.as_secs()) {
+                history.paused_at = Some(now);
+                return self.paused.pause(key);
+            }
+        }
+        periodic::delay(config.horizontal_pod_autoscaler_sync_period)
     }
 
     fn tolerance(&self, autoscaler: &Autoscaler) -> Tolerance {
@@ -589,6 +635,10 @@ impl Controller for Autoscalers {
         &self.queue
     }
 
+    fn paused(&self) -> Option<&PausedKeys> {
+        Some(&self.paused)
+    }
+
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(mut autoscaler) = self.autoscalers.get(key) else { return Ok(None) };
         if has_stopped(&autoscaler.status) {
@@ -598,6 +648,9 @@ impl Controller for Autoscalers {
                 Err(error) if error.is_not_found() => return Ok(None),
                 found => Arc::new(found?),
             };
+        }
+        if let Some(history) = self.histories.lock().get_mut(key) {
+            history.resume(since_epoch(clock::now() - self.config.horizontal_pod_autoscaler_sync_period));
         }
         let mut status = autoscaler.status.clone();
         let features = self.context.features;
@@ -609,7 +662,7 @@ impl Controller for Autoscalers {
             written => written?,
         }
         outcome?;
-        Ok(Some(periodic::delay(self.config.horizontal_pod_autoscaler_sync_period)))
+        Ok(Some(self.next_run(key, &autoscaler, &status)))
     }
 }
 

@@ -6,6 +6,7 @@ mod resources;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock;
 use kelson_wire::kube::{Client, Gvr};
 use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
@@ -106,7 +107,7 @@ impl Discovery {
             pause = pause.saturating_mul(4).min(longest);
             if tokio::time::timeout(pause, self.outdated.notified()).await.is_ok() {
                 pause = MIN_PAUSE;
-                tokio::time::sleep(shortest).await;
+                clock::sleep_until("discovery", clock::Instant::now() + shortest).await;
             }
         }
     }

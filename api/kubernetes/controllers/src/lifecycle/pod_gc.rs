@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kelson_common::sort;
 use kelson_objects::core::PodStatus;
-use kelson_wire::clock::Instant;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::{Gvr, PatchKind};
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -42,6 +42,14 @@ impl PodGarbageCollector {
         let notified = ticker.clone();
         context.nodes.on_change(move |delta| {
             if delta.new.as_ref().is_none_or(|node| health::readiness(node) != "True") {
+                notified.expect_work();
+            }
+        });
+        let notified = ticker.clone();
+        let nodes = Arc::downgrade(&context.nodes);
+        context.pods.on_change(move |delta| {
+            let Some(pod) = delta.new.as_ref().filter(|pod| clock::is_held() && !pod.node.is_empty()) else { return };
+            if nodes.upgrade().is_some_and(|nodes| nodes.get(&pod.node).is_none()) {
                 notified.expect_work();
             }
         });

@@ -19,6 +19,7 @@ use crate::control;
 use crate::controller::Controller;
 use crate::discovery::{ApiResource, ApiResources};
 use crate::error::Error;
+use crate::periodic::PausedKeys;
 use crate::slow_start::slow_start;
 use crate::view::{Namespace, PartialObject, seconds, since_epoch};
 use conditions::{Remains, discovery_failure, update};
@@ -27,6 +28,8 @@ use conditions::{Remains, discovery_failure, update};
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between the removal of an object other than a pod and the next run for its namespace.
 const REMOVAL_DELAY: Duration = Duration::from_millis(250);
+/// Seconds after its deletion from which an advance of the clock runs a namespace only after removals.
+const STUCK_AGE: i64 = 120;
 /// Objects per page of a list request.
 const PAGE: usize = 500;
 /// Finalizer in the namespace's spec that is removed when the namespace is empty.
@@ -36,12 +39,17 @@ const FINALIZER: &str = "kubernetes";
 pub(crate) struct Namespaces {
     context: Arc<ControllerContext>,
     queue: WorkQueue,
+    paused: PausedKeys,
 }
 
 impl Namespaces {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Namespaces> {
-        let this = Arc::new(Namespaces { context: context.clone(), queue: WorkQueue::new(INTERVAL) });
+        let this = Arc::new(Namespaces {
+            context: context.clone(),
+            queue: WorkQueue::new(INTERVAL),
+            paused: PausedKeys::default(),
+        });
         this.on_change(&context.namespaces, |this, delta| {
             if let Some(namespace) = delta.new.as_ref().filter(|namespace| namespace.metadata.is_terminating()) {
                 this.queue.add(namespace.metadata.name.clone());
@@ -164,6 +172,10 @@ impl Controller for Namespaces {
         &self.queue
     }
 
+    fn paused(&self) -> Option<&PausedKeys> {
+        Some(&self.paused)
+    }
+
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         // The cache may still show a terminating namespace whose name belongs to a new one by now.
         let live = control::get_live::<Namespace>(&self.context.client, &Gvr::NAMESPACES, "", key).await?;
@@ -189,6 +201,9 @@ impl Controller for Namespaces {
         }
         // The interval grows with the time since the deletion.
         let age = since_epoch(clock::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
+        if age >= STUCK_AGE && clock::is_held() {
+            return Ok(Some(self.paused.pause(key)));
+        }
         Ok(Some(Duration::from_secs(u64::try_from(age / 2).unwrap_or(1).clamp(1, 15))))
     }
 }

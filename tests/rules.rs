@@ -117,8 +117,6 @@ const CLOCK_RULES: [ClockRule; 3] = [
             "controlplane/leases.rs",
             "handlers/component_status.rs",
             "kube/election.rs",
-            // A pause of two seconds for clients, which a cluster that is ahead leaves out.
-            "definition_cleanup.rs",
             // Records and rates of requests.
             "audit/",
             "kube/recorder/",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use kelson_schema::custom::status;
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
@@ -86,7 +87,8 @@ async fn finish(gateway: &ServerState, definition: &Entry, reason: &str, message
     let Some(Value::Array(finalizers)) = metadata.get_mut("finalizers") else { return Ok(()) };
     finalizers.retain(|name| name != CLEANUP);
     if has_finalizers(&value) {
-        let age = timestamp::parse(metadata_text(&value, "deletionTimestamp")).and_then(|at| at.elapsed().ok());
+        let deleted = timestamp::parse(metadata_text(&value, "deletionTimestamp"));
+        let age = deleted.and_then(|at| clock::now().duration_since(at).ok());
         if age.is_some_and(|age| age < LEAST_TERMINATION) {
             return Ok(());
         }

@@ -13,6 +13,7 @@ use super::cache::{self, AnyCache, AnyDelta, Cache, Decode, Delta, Keyed, Listed
 use super::client::{ApiError, Client, Gvr, ListParams};
 use super::transport::Body;
 use super::undecodable::{Decoder, Stub};
+use crate::clock::activity::{self, Busy};
 
 /// Pause after the first failure; doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
@@ -136,6 +137,7 @@ impl Reflector {
                         resource_version.clear();
                     }
                     if has_stalled {
+                        let _busy = (backoff < MAX_BACKOFF).then(|| self.busy());
                         tokio::time::sleep(backoff).await;
                         backoff = (backoff * 2).min(MAX_BACKOFF);
                     }
@@ -148,11 +150,19 @@ impl Reflector {
                         _ => {}
                     }
                     tracing::debug!(resource = self.gvr.resource, %error, "watch failed, retrying");
+                    // A refusal can last for ever, such as that of an aggregated API without pods.
+                    let is_transient = error.is_expired() || matches!(error, ApiError::Transport(_));
+                    let _busy = is_transient.then(|| self.busy());
                     tokio::time::sleep(backoff).await;
                     backoff = (backoff * 2).min(MAX_BACKOFF);
                 }
             }
         }
+    }
+
+    /// Makes an advance of the clock wait while this reflector misses events.
+    fn busy(&self) -> Busy {
+        Busy::new(|| format!("{}: a broken watch of {}", self.client.name(), self.gvr.resource))
     }
 
     /// Lists page by page and returns the list's resource version.
@@ -253,7 +263,7 @@ impl Reflector {
 async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, ApiError> {
     while let Some(frame) = body.frame().await {
         if let Ok(data) = frame.map_err(ApiError::Transport)?.into_data() {
-            crate::clock::activity::note_input();
+            activity::note_input();
             return Ok(Some(data));
         }
     }

@@ -92,7 +92,8 @@ impl Record {
     ) -> Result<bool, StoreError> {
         let created = timestamp::parse(metadata_text(&self.0, "creationTimestamp"));
         let age = created.and_then(|created| clock::now().duration_since(created).ok());
-        if age.is_none_or(|age| age < longest_write(cluster)) {
+        // A write takes real time, so an advance of the clock does not end it.
+        if clock::is_held() || age.is_none_or(|age| age < longest_write(cluster)) {
             return Ok(false);
         }
         let Some(owner) = self.owner() else { return Ok(true) };

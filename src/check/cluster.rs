@@ -25,7 +25,7 @@ use kelson_wire::store::Store;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
-use super::processes::{self, Output};
+use super::processes::{self, Output, ProcessGroup};
 use super::state;
 use crate::certificates::{Certificates, SIMULATED_NODES};
 use crate::{components, standalone};
@@ -175,14 +175,15 @@ impl Fork for Cluster {
     }
 
     fn is_runnable(&self) -> bool {
-        processes::is_runnable(std::process::id()) || self.command.get().is_some_and(processes::is_group_runnable)
+        processes::is_runnable(std::process::id())
+            || self.command.get().is_some_and(|id| ProcessGroup::new(id).is_runnable())
     }
 
     async fn apply(&self, sources: &[Manifests], namespace: &str) -> Result<()> {
         let mut manifests = Vec::new();
         for source in sources {
             match source {
-                Manifests::Path(path) => manifests.extend(manifest::read(path)?),
+                Manifests::Path(path) => manifests.extend(read_manifests(path)?),
                 Manifests::Inline(object) => {
                     manifests.push(Manifest { file: "scenario".into(), object: object.clone() })
                 }
@@ -217,4 +218,14 @@ impl Fork for Cluster {
         let lines = Vec::from_iter(text.lines());
         bail!("the command failed ({status}): {}", lines[lines.len().saturating_sub(OUTPUT_LINES)..].join("\n"))
     }
+}
+
+fn read_manifests(path: &Path) -> Result<Vec<Manifest>> {
+    let has_kustomization = path.join("kustomization.yaml").exists();
+    ensure!(
+        !has_kustomization,
+        "{} has a kustomization; name its files, or use `run: kubectl apply -k FOLDER`",
+        path.display()
+    );
+    manifest::read(path)
 }

@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
 use kelson_bugfinder::check::search;
-use kelson_bugfinder::report::Report;
+use kelson_bugfinder::report::{Report, Run};
 use kelson_bugfinder::scenario::Scenario;
 use kelson_controllers::ControllerName;
 
@@ -37,6 +37,9 @@ const INTERRUPTED: u8 = 130;
 pub fn main(options: &CheckOptions, log: &str) -> ExitCode {
     let checked = || {
         log_filter::parse(log)?;
+        // A wrong path shows before the runs, and no earlier report outlasts a failure.
+        create_folders(options)?;
+        write_reports(options, Report::default(), Some("the check did not finish; see its output"))?;
         let folder = CheckFolder::create()?;
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
@@ -60,7 +63,6 @@ async fn check(options: &CheckOptions, log: &str, folder: &CheckFolder) -> Resul
         request: None,
     };
     let search_options = options.search_options(is_isolated)?;
-    prepare_files(options)?;
 
     let runner = ProcessRunner::new(folder, job, log);
     let Some(setup) = stop.run_until_cancelled(progress::during("setup", runner.set_up())).await else {
@@ -74,15 +76,18 @@ async fn check(options: &CheckOptions, log: &str, folder: &CheckFolder) -> Resul
     let mut report = searched?;
     report.scenario = options.scenario.display().to_string();
     report.operator.clone_from(&options.operator);
-    if stop.is_cancelled() {
-        report.notes.push("The check was interrupted.".into());
-    }
-    publish(options, &mut report)?;
-    if stop.is_cancelled() { Ok(INTERRUPTED) } else { exit_code(&report) }
+    let doubt = if stop.is_cancelled() { Some("the check was interrupted") } else { doubt(&report) };
+    let code = if report.failures.is_empty() { 0 } else { FOUND };
+    publish(options, report, doubt)?;
+
+    let Some(doubt) = doubt else { return Ok(code) };
+    eprintln!("kelson: {doubt}");
+    Ok(if stop.is_cancelled() { INTERRUPTED } else { NOT_CHECKED })
 }
 
 fn read_scenario(file: &Path) -> Result<(String, Scenario)> {
-    let text = std::fs::read_to_string(file).context("cannot read the scenario")?;
+    let content = std::fs::read(file).context("cannot read the scenario")?;
+    let text = kelson_common::text::decode(&content)?.into_owned();
     let file = std::path::absolute(file)?;
     let scenario = Scenario::parse(&text, file.parent().unwrap_or(&file))?;
 
@@ -104,8 +109,7 @@ fn read_scenario(file: &Path) -> Result<(String, Scenario)> {
     Ok((text, scenario))
 }
 
-/// A wrong path must show before the runs.
-fn prepare_files(options: &CheckOptions) -> Result<()> {
+fn create_folders(options: &CheckOptions) -> Result<()> {
     let files = [&options.junit, &options.html].into_iter().flatten();
     for folder in files.filter_map(|file| file.parent()).chain(options.log_dir.as_deref()) {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
@@ -114,36 +118,48 @@ fn prepare_files(options: &CheckOptions) -> Result<()> {
 }
 
 /// Prints the report even if a file cannot be written.
-fn publish(options: &CheckOptions, report: &mut Report) -> Result<()> {
-    let written = write_files(options, report);
+fn publish(options: &CheckOptions, mut report: Report, doubt: Option<&str>) -> Result<()> {
+    let written = write_logs(options, &mut report);
     let has_color = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let text = if options.output == OutputFormat::Json { report.json() } else { report.text(has_color) };
     // A reader that has gone must not change the exit code.
     let _ = std::io::Write::write_all(&mut std::io::stdout(), format!("{}\n", text.trim_end()).as_bytes());
-    written
+    written.and(write_reports(options, report, doubt))
 }
 
-fn write_files(options: &CheckOptions, report: &mut Report) -> Result<()> {
-    let write = |file: &Path, text: &str| {
-        std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
-    };
-    if let Some(folder) = &options.log_dir {
-        for (number, failure) in (1..).zip(&mut report.failures) {
-            write(failure.log_file.insert(folder.join(format!("failure-{number}.log"))), &failure.log)?;
-        }
+fn write(file: &Path, text: &str) -> Result<()> {
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+fn write_logs(options: &CheckOptions, report: &mut Report) -> Result<()> {
+    let Some(folder) = &options.log_dir else { return Ok(()) };
+    for (number, failure) in (1..).zip(&mut report.failures) {
+        write(failure.log_file.insert(folder.join(format!("failure-{number}.log"))), &failure.log)?;
+    }
+    Ok(())
+}
+
+/// The files are read without the exit code, so a doubt becomes an error in them.
+fn write_reports(options: &CheckOptions, mut report: Report, doubt: Option<&str>) -> Result<()> {
+    if let Some(doubt) = doubt {
+        let mut run = Run::default();
+        run.name = "the whole check".into();
+        run.error = Some(doubt.into());
+        report.runs.push(run);
     }
     options.junit.iter().try_for_each(|file| write(file, &report.junit()))?;
     options.html.iter().try_for_each(|file| write(file, &report.html()))
 }
 
-fn exit_code(report: &Report) -> Result<u8> {
+/// Why a check without failures is no pass.
+fn doubt(report: &Report) -> Option<&'static str> {
+    let passed = report.runs.iter().filter(|run| run.injected && !run.unconfirmed).count();
     if !report.failures.is_empty() {
-        return Ok(FOUND);
+        None
+    } else if report.runs.iter().any(|run| run.error.is_some()) {
+        Some("some runs could not be carried out; try fewer --jobs")
+    } else {
+        (2 * passed < report.runs.len())
+            .then_some("most runs did not reach their fault or are unconfirmed; see the report")
     }
-    ensure!(report.runs.iter().all(|run| run.error.is_none()), "some runs could not be carried out; try fewer --jobs");
-    ensure!(
-        report.runs.iter().any(|run| run.injected),
-        "no fault took effect, so nothing was checked; choose other faults"
-    );
-    Ok(0)
 }

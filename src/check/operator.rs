@@ -12,11 +12,13 @@ use tokio::process::{Child, Command};
 
 use super::cluster::{ADMIN, Cluster, OPERATOR};
 use super::pod::OperatorPod;
-use super::processes::{self, Output};
+use super::processes::{self, Output, ProcessGroup};
 use crate::run::family::Family;
 
 /// Variable that marks the operator's processes, also outside of its process group.
 const MARKER: &str = "KELSON_CHECK_OPERATOR";
+/// Its home within the folder of the run. Many operators read ~/.kube/config, which leads to a real cluster.
+const HOME: &str = "home";
 
 pub(super) struct OperatorProcess<'a> {
     /// The program and its arguments.
@@ -26,8 +28,7 @@ pub(super) struct OperatorProcess<'a> {
     folder: &'a Path,
     kubeconfig: PathBuf,
     pod: Option<OperatorPod>,
-    /// With the ID of its process group.
-    child: Option<(Child, u32)>,
+    child: Option<(Child, ProcessGroup)>,
     output: Output,
 }
 
@@ -43,6 +44,12 @@ impl<'a> OperatorProcess<'a> {
         };
 
         let kubeconfig = cluster.write_kubeconfig(if pod.is_some() { ADMIN } else { OPERATOR }, namespace)?;
+        let usual = cluster.folder.join(HOME).join(".kube");
+        std::fs::create_dir_all(&usual)?;
+        if pod.is_none() {
+            std::fs::copy(&kubeconfig, usual.join("config"))?;
+        }
+
         let output = Output::default();
         Ok(OperatorProcess {
             words,
@@ -60,12 +67,12 @@ impl<'a> OperatorProcess<'a> {
         let OperatorSettings { pod, container, env, .. } = self.settings;
         let Some(pod) = pod else {
             let mut command = Command::new(&self.words[0]);
-            command.args(&self.words[1..]).envs(env);
+            command.args(&self.words[1..]);
             return command;
         };
 
         let mut command = processes::this_program();
-        command.args(["run", pod, "--temp-dir"]).arg(self.folder).envs(env);
+        command.args(["run", pod, "--temp-dir"]).arg(self.folder);
         command.args(env.keys().map(|name| format!("--keep-env={name}")));
         command.args(container.iter().map(|name| format!("--container={name}"))).arg("--").args(self.words);
         command
@@ -80,15 +87,16 @@ impl Operator for OperatorProcess<'_> {
 
     fn start(&mut self) -> Result<()> {
         let mut command = self.command();
+        command.env("HOME", self.folder.join(HOME)).envs(&self.settings.env);
         processes::set_environment(command.env(MARKER, self.folder), self.folder, &self.kubeconfig);
         let child = self.output.spawn(command).context("--operator")?;
-        self.child = child.id().map(|group| (child, group));
+        self.child = child.id().map(|id| (child, ProcessGroup::new(id)));
         Ok(())
     }
 
     async fn kill(&mut self) {
         let Some((mut child, group)) = self.child.take() else { return };
-        if let Some(group) = Pid::from_raw(group.cast_signed()) {
+        if let Some(group) = Pid::from_raw(group.id.cast_signed()) {
             let _ = kill_process_group(group, Signal::KILL);
         }
         Family::marked(MARKER, self.folder).kill();
@@ -101,7 +109,7 @@ impl Operator for OperatorProcess<'_> {
     }
 
     fn is_runnable(&self) -> bool {
-        self.child.as_ref().is_some_and(|(_, group)| processes::is_group_runnable(*group))
+        self.child.as_ref().is_some_and(|(_, group)| group.is_runnable())
     }
 
     async fn is_ready(&self) -> bool {

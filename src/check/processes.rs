@@ -1,5 +1,6 @@
 //! The processes of a run: their environment, their output, and whether they are at work.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fs;
 use std::path::Path;
@@ -23,6 +24,8 @@ pub(super) const FILES_VARIABLE: &str = "KELSON_CHECK_DIR";
 pub(super) const FILES: &str = "files";
 /// Bytes of output that are kept. Older ones are dropped.
 const MAX_OUTPUT: usize = 1 << 20;
+/// Samples without a search, which reads all processes, after a group had only its leader.
+const SEARCH_PAUSE: u32 = 5;
 /// Longest wait for the rest of the output. A process in the background can keep the pipe open.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -39,6 +42,9 @@ pub(super) fn set_environment(command: &mut Command, folder: &Path, kubeconfig: 
     command.env(FILES_VARIABLE, folder.join(FILES));
     // In a pod of a CI system, these lead to a real cluster.
     for variable in ["KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT", "KUBERNETES_MASTER"] {
+        command.env_remove(variable);
+    }
+    for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HELM_KUBE")) {
         command.env_remove(variable);
     }
 }
@@ -96,9 +102,28 @@ pub(super) fn is_runnable(pid: u32) -> bool {
     })
 }
 
-/// The same for a process group.
-pub(super) fn is_group_runnable(group: u32) -> bool {
-    // SAFETY: getpgid(2) accesses no memory.
-    let is_member = |pid: &u32| unsafe { libc::getpgid(pid.cast_signed()) } == group.cast_signed();
-    is_runnable(group) || family::ids_in("/proc").filter(|pid| *pid != group).filter(is_member).any(is_runnable)
+/// A command with the processes that it has started.
+pub(super) struct ProcessGroup {
+    pub id: u32,
+    /// Samples until the next search for members.
+    pause: Cell<u32>,
+}
+
+impl ProcessGroup {
+    pub fn new(id: u32) -> ProcessGroup {
+        ProcessGroup { id, pause: Cell::new(0) }
+    }
+
+    pub fn is_runnable(&self) -> bool {
+        let is_due = self.pause.replace(self.pause.get().saturating_sub(1)) == 0;
+        is_runnable(self.id) || is_due && self.others().into_iter().any(is_runnable)
+    }
+
+    fn others(&self) -> Vec<u32> {
+        // SAFETY: getpgid(2) accesses no memory.
+        let is_member = |pid: &u32| unsafe { libc::getpgid(pid.cast_signed()) } == self.id.cast_signed();
+        let others = Vec::from_iter(family::ids_in("/proc").filter(|pid| *pid != self.id).filter(is_member));
+        self.pause.set(if others.is_empty() { SEARCH_PAUSE } else { 0 });
+        others
+    }
 }

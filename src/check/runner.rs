@@ -105,8 +105,8 @@ impl Runner for ProcessRunner<'_> {
         });
 
         let new = &report.failures[self.shown_failures.replace(report.failures.len())..];
-        for finding in new.iter().filter_map(|failure| failure.findings.first()) {
-            progress.print(&format!("found: {}", finding.message));
+        for (finding, faults) in new.iter().filter_map(|failure| Some((failure.findings.first()?, &failure.faults))) {
+            progress.print(&format!("found: {} ({})", finding.message, faults.join("; ")));
         }
         progress.set(report.runs.len() as u64);
     }

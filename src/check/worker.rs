@@ -43,6 +43,8 @@ pub fn main(folder: Option<&Path>, log: &str) -> Result<ExitCode> {
     if job.is_isolated {
         network::isolate().context("cannot create a network namespace; use --host-network")?;
     }
+    // The name in `ps` would be "exe".
+    let _ = fs::write("/proc/self/comm", "kelson");
     // Orphans stay descendants of this process.
     set_child_subreaper(Some(getpid()))?;
     kelson_allocator::use_small_pages();

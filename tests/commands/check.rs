@@ -37,9 +37,9 @@ impl Project {
         Project(folder)
     }
 
-    fn with_kubectl(operator: &str) -> Option<Project> {
+    fn with_kubectl(operator: &str, scenario: &str) -> Option<Project> {
         let kubectl = peer("KELSON_TEST_KUBECTL", "the tests of kelson check")?;
-        Some(Project::new(&format!("KUBECTL='{}'\n{operator}", kubectl.display()), SCENARIO))
+        Some(Project::new(&format!("KUBECTL='{}'\n{operator}", kubectl.display()), scenario))
     }
 
     fn start(&self, line: &str) -> Program {
@@ -68,7 +68,7 @@ impl Project {
 
 #[test]
 fn a_crash_between_two_writes_shows_a_bug() {
-    let Some(project) = Project::with_kubectl(BUGGY) else { return };
+    let Some(project) = Project::with_kubectl(BUGGY, SCENARIO) else { return };
     let report =
         project.report(&format!("{CHECK} --patience 1s --runs 1 --junit a.xml --html a.html --log-dir logs"), 1);
 
@@ -81,8 +81,8 @@ fn a_crash_between_two_writes_shows_a_bug() {
 
 #[test]
 fn the_printed_command_fails_until_the_bug_is_fixed() {
-    let Some(buggy) = Project::with_kubectl(BUGGY) else { return };
-    let Some(fixed) = Project::with_kubectl(&BUGGY.replace(" &&", ";")) else { return };
+    let Some(buggy) = Project::with_kubectl(BUGGY, SCENARIO) else { return };
+    let Some(fixed) = Project::with_kubectl(&BUGGY.replace(" &&", ";"), SCENARIO) else { return };
     let report = buggy.report(&format!("{CHECK} --patience 4s --faults lost-response --fail-fast"), 1);
 
     let repeat = report["failures"][0]["repeat"].as_str().unwrap();
@@ -122,4 +122,28 @@ fn what_cannot_be_checked_is_an_error() {
         assert_eq!(check.ended(280).code(), Some(2));
         assert!(check.errors().contains(expected), "{}", check.errors());
     }
+}
+
+#[test]
+fn an_operator_whose_work_is_not_compared_does_not_pass() {
+    for (operator, scenario, expected) in [
+        (r#""$KUBECTL" create configmap parcel; sleep 300"#, SCENARIO.into(), "reacts to no step"),
+        (BUGGY, format!("{SCENARIO}ignore: [namespace: shop]"), "`ignore` covers all"),
+        (BUGGY, SCENARIO.replace("cm/", "confgmap/"), "has no kind"),
+    ] {
+        let Some(project) = Project::with_kubectl(operator, &scenario) else { return };
+        let mut check = project.start(&format!("{CHECK} --patience 1s --junit a.xml"));
+        assert_eq!(check.ended(280).code(), Some(2));
+        assert!(check.errors().contains(expected), "{}", check.errors());
+        assert!(project.read("a.xml").contains("<error"));
+    }
+}
+
+#[test]
+fn an_assertion_that_fails_after_a_crash_is_a_finding() {
+    let assertion = r#"  settle: false
+- run: '"$KELSON_TEST_KUBECTL" wait --for=create cm/parcel --timeout=15s'"#;
+    let Some(project) = Project::with_kubectl(BUGGY, &SCENARIO.replace("- wait: cm/parcel", assertion)) else { return };
+    let replay = "crash verb=create resource=configmaps name=invoice write=1";
+    project.report(&format!("{CHECK} --patience 30s --replay '{replay}'"), 1);
 }

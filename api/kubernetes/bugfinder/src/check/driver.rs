@@ -14,7 +14,7 @@ use super::timeline;
 use super::writes::{SeenWrite, Write, is_lease};
 use crate::oracle::{Finding, FindingKind, Recorder, StepEnd};
 use crate::report::EntryKind;
-use crate::scenario::{ObjectClient, Scenario, Step};
+use crate::scenario::{ObjectClient, Scenario, Step, UNKNOWN_KIND};
 
 /// A run that does not know the expected state waits for so many quiet periods.
 const CAUTION: u32 = 4;
@@ -28,7 +28,7 @@ enum Performed {
     Done,
     Failed(String),
     /// It needs the operator, which a fault keeps from working. That is no bug.
-    Prevented,
+    Prevented(String),
 }
 
 struct Driver<'a> {
@@ -47,8 +47,9 @@ struct Driver<'a> {
     undisturbed_since: Duration,
     /// Whether the current step has a checkpoint already.
     is_recorded: bool,
-    /// Whether an outage has kept the operator from finishing a step.
+    /// Whether an outage has kept the operator from finishing a step, and the state has differed since.
     has_skipped: bool,
+    prevented: Option<String>,
 }
 
 /// Runs the steps until the first lasting difference. The caller ends the operator.
@@ -75,6 +76,7 @@ pub async fn execute(
         undisturbed_since: Duration::ZERO,
         is_recorded: false,
         has_skipped: false,
+        prevented: None,
     };
 
     for number in 0..=scenario.steps.len() {
@@ -102,7 +104,8 @@ impl<'a> Driver<'a> {
 
         match performed {
             Performed::Failed(why) => return self.judge(StepEnd::Failed(why)).await.map(Some),
-            Performed::Prevented => {
+            Performed::Prevented(why) => {
+                self.prevented = Some(self.describe(&why));
                 self.supervisor.fired.fill(false);
                 return Ok(Some(Vec::new()));
             }
@@ -182,19 +185,19 @@ impl<'a> Driver<'a> {
         }
         self.supervisor.end_outage();
         self.supervisor.begin_step(self.number).await;
-        let was_disturbed = self.supervisor.is_disturbed() || !self.supervisor.is_up();
+
         self.supervisor.record(EntryKind::Step, self.scenario.label(self.number));
-        let events = self.supervisor.events.len();
 
         loop {
             let Some(why) = self.attempt(step).await? else { return Ok(Performed::Done) };
-            if !steps::is_transient(step, &why) && !self.is_overdue() {
-                if self.request.baseline.is_none() {
-                    bail!("{}: {}", self.scenario.label(self.number), self.recorder.redact(&why));
-                }
-                let is_disturbed = was_disturbed || self.supervisor.events.len() > events;
-                let is_prevented = self.has_skipped || is_disturbed && self.supervisor.fired.contains(&true);
-                return Ok(if is_prevented { Performed::Prevented } else { Performed::Failed(why) });
+            let is_refused = !steps::is_transient(step, &why) && !self.is_overdue();
+            // The operator may still install a definition.
+            let has_waited = self.is_overdue() || self.supervisor.quiet_time() > self.request.patience;
+            if self.request.baseline.is_none() && (is_refused || has_waited && why.starts_with(UNKNOWN_KIND)) {
+                bail!(self.describe(&why));
+            }
+            if is_refused {
+                return Ok(if self.is_prevented(&why) { Performed::Prevented(why) } else { Performed::Failed(why) });
             }
             if let Some(why) = self.supervisor.crash_loop.clone().or(self.is_overdue().then_some(why)) {
                 return Ok(Performed::Failed(why));
@@ -208,6 +211,16 @@ impl<'a> Driver<'a> {
                 self.tick().await?;
             }
         }
+    }
+
+    fn describe(&self, error: &str) -> String {
+        format!("{}: {}", self.scenario.label(self.number), self.recorder.redact(error))
+    }
+
+    /// Whether a step has failed before the operator could recover from a fault.
+    fn is_prevented(&self, error: &str) -> bool {
+        let is_away = self.supervisor.is_disturbed() || !self.supervisor.is_up() || steps::is_webhook_down(error);
+        self.has_skipped || is_away && self.supervisor.fired.contains(&true)
     }
 
     /// Supervises the operator during one attempt, and returns why that has failed.
@@ -261,6 +274,7 @@ impl<'a> Driver<'a> {
                 let findings = self.judge(StepEnd::Settled).await?;
                 needed = self.needed_quiet_time(&findings);
                 if quiet >= needed {
+                    self.has_skipped = self.has_skipped && !self.is_as_expected();
                     return Ok(findings);
                 }
             }
@@ -287,6 +301,7 @@ impl<'a> Driver<'a> {
     }
 
     async fn judge(&mut self, end: StepEnd) -> Result<Vec<Finding>> {
+        let is_lenient = self.has_skipped && end == StepEnd::Settled;
         if std::mem::replace(&mut self.is_recorded, true) {
             self.recorder.retake(end).await?;
         } else {
@@ -299,8 +314,8 @@ impl<'a> Driver<'a> {
         };
         let mut findings = baseline.judge_last(&observation);
         // An operator that has missed a step rightly lacks its traces, such as a revision or a counter.
-        let needs_same_history = [FindingKind::MissingObject, FindingKind::DifferentField, FindingKind::WrongDeletion];
-        findings.retain(|finding| !self.has_skipped || !needs_same_history.contains(&finding.kind));
+        let needs_same_history = [FindingKind::MissingObject, FindingKind::DifferentField];
+        findings.retain(|finding| !is_lenient || !needs_same_history.contains(&finding.kind));
         Ok(findings)
     }
 
@@ -308,7 +323,8 @@ impl<'a> Driver<'a> {
         let requests = self.fork.injector().trace().requests;
         let writes = requests.iter().filter_map(|request| {
             let step = self.beginnings.partition_point(|began| *began <= request.at).saturating_sub(1);
-            Some(SeenWrite { write: Write::of(request)?, step, has_precondition: request.has_precondition })
+            let is_ignored = self.scenario.ignore.iter().any(|rule| rule.covers_request(request));
+            Some(SeenWrite { write: Write::of(request)?, step, is_ignored, has_precondition: request.has_precondition })
         });
         let uses = ApiUse {
             watches: requests.iter().any(|request| request.verb == "watch"),
@@ -316,7 +332,8 @@ impl<'a> Driver<'a> {
             stale_reads: requests.iter().any(|request| request.may_be_stale),
         };
 
-        let mut outcome = RunOutcome { writes: writes.collect(), uses, findings, ..RunOutcome::default() };
+        let mut outcome =
+            RunOutcome { writes: writes.collect(), uses, findings, prevented: self.prevented, ..RunOutcome::default() };
         if !outcome.findings.is_empty() {
             outcome.log = self.recorder.redact(&self.supervisor.log());
             outcome.timeline = timeline::merge(self.supervisor.events, &requests);

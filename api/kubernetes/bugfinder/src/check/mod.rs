@@ -4,6 +4,7 @@
 //!
 //! Invariants:
 //! - A difference is reported only if it lasts, occurs in three runs, and is absent from clean runs that wait as long.
+//!   A replay trusts its first failing run.
 //! - No fault of a reported failure can be left out.
 //! - A run with a fault that did not fire is no pass.
 //! - The same clean runs and seed give the same plan, and it has no run twice.

@@ -35,6 +35,8 @@ pub struct RunOutcome {
     pub(super) findings: Vec<Finding>,
     /// Whether each fault took effect.
     pub(super) fired: Vec<bool>,
+    /// The step that a fault has made impossible, with its error.
+    pub(super) prevented: Option<String>,
     /// The idle time of each step that was begun.
     pub(super) times: Vec<Duration>,
     pub(super) writes: Vec<SeenWrite>,
@@ -53,6 +55,10 @@ pub(super) struct ApiUse {
 }
 
 impl RunOutcome {
+    pub(super) fn signatures(&self) -> impl Iterator<Item = String> {
+        self.findings.iter().map(|finding| finding.signature.clone())
+    }
+
     pub(super) fn has(&self, signature: &str) -> bool {
         self.findings.iter().any(|finding| finding.signature == signature)
     }

@@ -50,7 +50,8 @@ pub(super) fn systematic(
         ranked.extend(kinds.iter().filter(applies).map(|kind| (rank, vec![at_write(*kind, None)])));
         if seen.write.verb == "create" {
             // The retry after the error does not find the object in the cache.
-            ranked.push((rank, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
+            ranked
+                .push((rank + 1, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
         }
         if uses.stale_reads && (is_first_of_step || is_first_deletion) {
             let later = scenario.next_action(seen.step).into_iter().flat_map(|next| next..=scenario.steps.len());
@@ -77,11 +78,12 @@ fn write_rank(seen: &SeenWrite) -> usize {
 
 fn fault_rank(fault: &Injection) -> usize {
     match fault.kind {
-        FaultKind::Outage | FaultKind::StaleRestart if fault.write.is_some() => 1,
+        FaultKind::Crash | FaultKind::LostResponse | FaultKind::Conflict => 0,
+        FaultKind::Outage | FaultKind::StaleRestart if fault.write.is_some() => 2,
         FaultKind::ExpiredWatch if fault.write.is_some() => 3,
         // Client libraries handle these two.
         FaultKind::Throttle | FaultKind::LoseLease => 5,
-        _ => 0,
+        _ => 1,
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
-use futures_util::future::{join, join_all, try_join_all};
+use futures_util::future::{try_join, try_join_all};
 use futures_util::{StreamExt, stream};
 use kelson_common::shell_words::quote;
 use tokio::sync::{Mutex, Semaphore};
@@ -30,6 +30,8 @@ const MAX_ATTEMPTS: usize = 5;
 const CONTROL_RUNS: usize = 2;
 /// Most of those that are added to the baseline. Later ones take their place.
 const MAX_CONTROLS: usize = 24;
+/// Further notes are dropped.
+const MAX_NOTES: usize = 50;
 /// Most trials that are repeated for one signature, in search of one that fails each time.
 const MAX_INVESTIGATIONS: usize = 4;
 
@@ -78,6 +80,8 @@ struct Search<'a> {
     clean: RefCell<Vec<Observation>>,
     /// The number of investigations for each signature. The lock is held during one.
     investigations: RefCell<BTreeMap<String, Rc<Mutex<usize>>>>,
+    /// Held during an investigation that may end the check. Further runs of the plan would only slow it down.
+    pause: Mutex<()>,
 }
 
 /// Checks an operator. After `stop` the report has the runs that were complete.
@@ -105,6 +109,7 @@ pub async fn search(
         template: RefCell::new(template),
         clean: RefCell::default(),
         investigations: RefCell::default(),
+        pause: Mutex::new(()),
     };
 
     search.stop.run_until_cancelled(search.explore(scenario)).await.transpose()?;
@@ -152,15 +157,23 @@ impl Search<'_> {
             self.note(format!("One clean run failed and was replaced: {}", outcome.findings[0].message));
             return Ok(Some(passed));
         }
+        self.report.borrow_mut().writes = outcome.writes.len();
         self.report.borrow_mut().failures.push(Failure { attempts, reproduced, ..self.failure(&[], outcome) });
         Ok(None)
     }
 
     fn plan(&self, scenario: &Scenario, clean: &[RunOutcome]) -> Result<Vec<Trial>> {
         let points = writes::points(&Vec::from_iter(clean.iter().map(|run| &run.writes[..])));
+        // Writes at the start, such as those of certificates, do not show that the operator sees the scenario.
+        let first = scenario.next_action(0).unwrap_or(0);
+        let reactions = Vec::from_iter(points.iter().map(|(_, seen)| seen).filter(|seen| seen.step >= first));
         ensure!(
-            !points.is_empty(),
-            "the operator has changed no object in the scenario; let a step apply an object that it manages, and `wait` for the result"
+            !reactions.is_empty(),
+            "the operator reacts to no step; apply an object that it manages, and `wait` for it"
+        );
+        ensure!(
+            !reactions.iter().all(|seen| seen.is_ignored),
+            "`ignore` covers all that the operator writes; narrow it"
         );
         self.report.borrow_mut().writes = points.len();
         if !self.options.replay.is_empty() {
@@ -191,13 +204,14 @@ impl Search<'_> {
 
     fn note(&self, text: String) {
         let notes = &mut self.report.borrow_mut().notes;
-        if !notes.contains(&text) {
+        if notes.len() < MAX_NOTES && !notes.contains(&text) {
             notes.push(text);
         }
     }
 
     /// One run of the plan, with the investigation of what it finds.
     async fn try_faults(&self, trial: Trial) {
+        drop(self.pause.lock().await);
         let began = Instant::now();
         let outcome = self.first_outcome(&trial).await;
         let mut run = Run {
@@ -209,12 +223,27 @@ impl Search<'_> {
 
         match outcome {
             Err(error) => run.error = Some(format!("{error:#}")),
-            Ok(outcome) if outcome.findings.is_empty() => run.injected = !outcome.fired.contains(&false),
-            Ok(outcome) => {
+            Ok((outcome, _)) if outcome.findings.is_empty() => {
+                run.injected = !outcome.fired.contains(&false);
+                outcome
+                    .prevented
+                    .iter()
+                    .for_each(|step| self.note(format!("Not judged, because a fault prevented {step}")));
+            }
+            Ok((outcome, attempts)) if !self.options.replay.is_empty() && outcome.fired.contains(&true) => {
+                run.injected = true;
+                run.signatures = outcome.signatures().collect();
+                self.report.borrow_mut().failures.push(Failure {
+                    attempts,
+                    reproduced: 1,
+                    ..self.failure(&trial, outcome)
+                });
+            }
+            Ok((outcome, _)) => {
                 // The run has ended before its later faults.
                 run.injected = outcome.fired.contains(&true);
-                let signatures = Vec::from_iter(outcome.findings.iter().map(|finding| finding.signature.clone()));
-                self.investigate(trial, outcome).await;
+                let signatures = Vec::from_iter(outcome.signatures());
+                run.error = self.investigate(trial, outcome).await.err().map(|error| format!("{error:#}"));
                 run.signatures =
                     signatures.into_iter().filter(|one| self.template.borrow().known.contains(one)).collect();
                 run.unconfirmed = run.signatures.is_empty();
@@ -228,33 +257,35 @@ impl Search<'_> {
     }
 
     /// The operator's threads decide the order of its writes, so a miss gets a second attempt, and a replay several.
-    async fn first_outcome(&self, trial: &Trial) -> Result<RunOutcome> {
+    /// Also returns their number.
+    async fn first_outcome(&self, trial: &Trial) -> Result<(RunOutcome, usize)> {
         let is_replay = !self.options.replay.is_empty();
         let attempts = if is_replay { MAX_ATTEMPTS } else { 2 };
         let is_final =
             |outcome: &RunOutcome| !outcome.findings.is_empty() || !is_replay && outcome.fired.contains(&true);
-        for _ in 1..attempts {
+        for attempt in 1..attempts {
             if let Some(outcome) = self.run(trial, None).await.ok().filter(is_final) {
-                return Ok(outcome);
+                return Ok((outcome, attempt));
             }
         }
-        self.run(trial, None).await
+        Ok((self.run(trial, None).await?, attempts))
     }
 
     /// Adds a failure to the report if the findings are new and confirmed, or replaces one that repeats less reliably.
-    async fn investigate(&self, trial: Trial, outcome: RunOutcome) {
+    async fn investigate(&self, trial: Trial, outcome: RunOutcome) -> Result<()> {
+        let _pause = if self.options.fail_fast { Some(self.pause.lock().await) } else { None };
         let signature = outcome.findings[0].signature.clone();
         let lock = self.investigations.borrow_mut().entry(signature.clone()).or_default().clone();
         let mut investigations = lock.lock().await;
         if let Some(at) = self.failure_with(&signature)
             && (is_reliable(&self.report.borrow().failures[at]) || *investigations >= MAX_INVESTIGATIONS)
         {
-            return;
+            return Ok(());
         }
         *investigations += 1;
 
         let fired = trial.into_iter().zip(&outcome.fired).filter_map(|(fault, fired)| fired.then_some(fault)).collect();
-        let Some(failure) = self.confirm(fired, outcome).await else { return };
+        let Some(failure) = self.confirm(fired, outcome).await? else { return Ok(()) };
         let earlier = self.failure_with(&failure.findings[0].signature);
         let failures = &mut self.report.borrow_mut().failures;
         match earlier {
@@ -264,6 +295,7 @@ impl Search<'_> {
         }
         let findings = failures.iter().flat_map(|failure| &failure.findings);
         self.template.borrow_mut().known = findings.map(|finding| finding.signature.clone()).collect();
+        Ok(())
     }
 
     fn failure_with(&self, signature: &str) -> Option<usize> {
@@ -272,15 +304,14 @@ impl Search<'_> {
     }
 
     /// Shrinks the faults and repeats them, while further clean runs show whether the difference needs faults at all.
-    async fn confirm(&self, trial: Trial, outcome: RunOutcome) -> Option<Failure> {
+    async fn confirm(&self, trial: Trial, outcome: RunOutcome) -> Result<Option<Failure>> {
         let slow_step = outcome.times.len().checked_sub(1);
         let first = outcome.findings[0].clone();
-        let controls = join_all((0..CONTROL_RUNS).map(|_| self.run(&[], slow_step)));
-        let ((trial, mut attempts), controls) = join(self.repeat(trial, outcome), controls).await;
+        let controls = try_join_all((0..CONTROL_RUNS).map(|_| self.run(&[], slow_step)));
+        let ((trial, mut attempts), controls) = try_join(self.repeat(trial, outcome), controls).await?;
 
         self.report.borrow_mut().clean_runs += CONTROL_RUNS;
-        let (passed, failed): (Vec<_>, Vec<_>) =
-            controls.into_iter().flatten().partition(|run| run.findings.is_empty());
+        let (passed, failed): (Vec<_>, Vec<_>) = controls.into_iter().partition(|run| run.findings.is_empty());
         let has_control = !passed.is_empty();
         let baseline = self.learn(passed);
         for attempt in attempts.iter_mut().filter(|attempt| !attempt.findings.is_empty()) {
@@ -297,20 +328,24 @@ impl Search<'_> {
         outcome.findings.retain(|finding| count(&finding.signature) >= CONFIRMATIONS);
         let Some(worst) = outcome.findings.first() else {
             self.note(format!("{why}: {} ({})", first.message, first.step));
-            return None;
+            return Ok(None);
         };
-        Some(Failure { attempts: attempts.len(), reproduced: count(&worst.signature), ..self.failure(&trial, outcome) })
+        Ok(Some(Failure {
+            attempts: attempts.len(),
+            reproduced: count(&worst.signature),
+            ..self.failure(&trial, outcome)
+        }))
     }
 
     /// The fewest faults that give the worst finding of `outcome`, and the runs with them. The first one has failed.
-    async fn repeat(&self, trial: Trial, outcome: RunOutcome) -> (Trial, Vec<RunOutcome>) {
+    async fn repeat(&self, trial: Trial, outcome: RunOutcome) -> Result<(Trial, Vec<RunOutcome>)> {
         let signature = outcome.findings[0].signature.clone();
         let confirmed = RefCell::new(BTreeMap::new());
         let fails = async |smaller: &Trial| {
             let Some(first) = self.run(smaller, None).await.ok().filter(|run| run.has(&signature)) else {
                 return false;
             };
-            let attempts = self.attempts(smaller, first).await;
+            let Ok(attempts) = self.attempts(smaller, first).await else { return false };
             // A fault that makes the failure certain is worth keeping.
             let is_certain = attempts.iter().all(|attempt| attempt.has(&signature));
             confirmed.borrow_mut().insert(smaller.clone(), attempts);
@@ -320,22 +355,21 @@ impl Search<'_> {
         let trial = plan::shrink(trial, fails).await;
         let attempts = match confirmed.into_inner().remove(&trial) {
             Some(attempts) => attempts,
-            None => self.attempts(&trial, outcome).await,
+            None => self.attempts(&trial, outcome).await?,
         };
-        (trial, attempts)
+        Ok((trial, attempts))
     }
 
     /// Repeats a failed run until its worst finding is confirmed, or cannot be any more.
-    async fn attempts(&self, trial: &Trial, first: RunOutcome) -> Vec<RunOutcome> {
+    async fn attempts(&self, trial: &Trial, first: RunOutcome) -> Result<Vec<RunOutcome>> {
         let signature = first.findings[0].signature.clone();
         let mut attempts = vec![first];
         loop {
             let missing = CONFIRMATIONS - attempts.iter().filter(|attempt| attempt.has(&signature)).count();
             if missing == 0 || attempts.len() + missing > MAX_ATTEMPTS || trial.is_empty() {
-                return attempts;
+                return Ok(attempts);
             }
-            let outcomes = join_all((0..missing).map(|_| self.run(trial, None))).await;
-            attempts.extend(outcomes.into_iter().map(Result::unwrap_or_default));
+            attempts.extend(try_join_all((0..missing).map(|_| self.run(trial, None))).await?);
         }
     }
 

@@ -39,8 +39,12 @@ pub(super) fn is_transient(step: &Step, error: &str) -> bool {
     match step.action {
         Action::Wait(_) => true,
         Action::Run(_) => false,
-        _ => ["failed calling webhook", "conversion webhook"].iter().any(|text| error.contains(text)),
+        _ => is_webhook_down(error),
     }
+}
+
+pub(super) fn is_webhook_down(error: &str) -> bool {
+    ["failed calling webhook", "conversion webhook"].iter().any(|text| error.contains(text))
 }
 
 /// Runs the setup of a scenario, and waits until the cluster is quiet.

@@ -31,6 +31,7 @@ pub(super) struct SeenWrite {
     pub write: Write,
     pub step: usize,
     pub has_precondition: bool,
+    pub is_ignored: bool,
 }
 
 impl Write {

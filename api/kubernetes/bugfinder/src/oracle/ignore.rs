@@ -47,6 +47,12 @@ impl Ignore {
         self.0.fields.is_empty() && self.0.findings.is_empty() && self.selects(object)
     }
 
+    /// Whether the object of a request is left out as a whole.
+    pub(crate) fn covers_request(&self, request: &crate::faults::TracedRequest) -> bool {
+        let [kind, namespace, name] = [&request.kind, &request.namespace, &request.name].map(String::clone);
+        self.covers_object(&ObjectName { kind, namespace, name, ..ObjectName::default() })
+    }
+
     pub(super) fn covers_finding(&self, object: &ObjectName, kind: FindingKind) -> bool {
         self.0.findings.contains(&kind) && self.selects(object)
     }

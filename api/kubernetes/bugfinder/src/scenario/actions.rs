@@ -13,6 +13,9 @@ use serde_json::{Map, Value, json};
 
 use super::step::{Delete, Patch, Wait};
 
+/// The beginning of an error.
+pub(crate) const UNKNOWN_KIND: &str = "the cluster has no kind";
+
 #[json_object]
 struct ResourceList {
     resources: List<Resource>,
@@ -104,7 +107,7 @@ impl ObjectClient {
                 return Ok(Gvr { group, version, resource, kind, namespaced: found.namespaced() });
             }
         }
-        bail!("the cluster has no kind {kind:?}; apply its CustomResourceDefinition in `setup`")
+        bail!("{UNKNOWN_KIND} {kind:?}; correct it, or apply its CustomResourceDefinition in `setup`")
     }
 }
 

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 
-pub(crate) use self::actions::ObjectClient;
+pub(crate) use self::actions::{ObjectClient, UNKNOWN_KIND};
 pub use self::step::Manifests;
 pub(crate) use self::step::{Action, Step};
 use crate::oracle::Ignore;
@@ -52,9 +52,14 @@ impl Scenario {
         self.steps.get(number.checked_sub(1)?)
     }
 
-    /// The name of a step in reports, which is unique.
+    /// The name of a step in reports, which is unique. A `wait` also names the action before it.
     pub(crate) fn label(&self, number: usize) -> String {
-        self.step(number).map_or("start of the operator".into(), |step| format!("step {number}: {step}"))
+        let Some(step) = self.step(number) else { return "start of the operator".into() };
+        let cause = (1..=number)
+            .rfind(|earlier| !self.is_wait(*earlier))
+            .filter(|cause| *cause < number && step.name.is_none());
+        let cause = cause.and_then(|cause| self.step(cause)).map(|cause| format!(" ({cause})"));
+        format!("step {number}: {step}{}", cause.unwrap_or_default())
     }
 
     pub(crate) fn is_wait(&self, number: usize) -> bool {

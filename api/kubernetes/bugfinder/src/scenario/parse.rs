@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use kelson_common::duration::GoDuration;
-use kelson_common::yaml::{self, YamlNode, YamlValue};
+use kelson_common::yaml::{self, EventData, YamlNode, YamlValue};
 use kelson_kube::KubernetesVersion;
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
@@ -88,9 +88,7 @@ impl Document {
         let converted = yaml::to_json(text.as_bytes())?;
         ensure!(converted.duplicates.is_empty(), "{}", converted.duplicates.join("; "));
         let Value::Object(fields) = converted.value else { bail!("a scenario is a map with the key `steps`") };
-        let events = yaml::events(text.as_bytes()).map_while(Result::ok);
-        let documents = events.filter(|event| matches!(event.data, yaml::EventData::DocumentStart { .. })).count();
-        ensure!(documents == 1, "a scenario is one YAML document; put manifests below `apply`");
+        ensure!(!has_further_document(text), "a scenario is one YAML document; put manifests below `apply`");
 
         let document = Document { fields, tree: yaml::parse(text, yaml::MAX_DEPTH)? };
         if let Some(key) = document.fields.keys().find(|key| !KEYS.contains(&key.as_str())) {
@@ -121,6 +119,26 @@ impl Document {
     }
 }
 
+/// An empty document after a last `---` does not count.
+fn has_further_document(text: &str) -> bool {
+    let events = yaml::events(text.as_bytes()).map_while(Result::ok).map(|event| event.data);
+    let mut rest = events.skip_while(|data| !matches!(data, EventData::DocumentEnd { .. }));
+    rest.any(|data| matches!(data, EventData::Scalar { value, .. } if !value.is_empty()))
+}
+
+/// Takes `false` and `30` as texts.
+fn quote_scalar(value: &mut Value) {
+    if value.is_boolean() || value.is_number() {
+        *value = value.to_string().into();
+    }
+}
+
+/// A key without a value would have no effect.
+fn refuse_empty(value: &Value) -> Result<()> {
+    let empty = value.as_object().into_iter().flatten().find(|(_, value)| value.is_null() || *value == "");
+    empty.map_or(Ok(()), |(key, _)| bail!("`{key}` is empty; give it a value, or remove it"))
+}
+
 fn nodes(value: Value) -> Result<u32> {
     let nodes = from_value(value).ok().filter(|nodes| *nodes <= MAX_NODES);
     nodes.with_context(|| format!("must be a number from 0 to {MAX_NODES}"))
@@ -132,13 +150,16 @@ fn version(value: Value) -> Result<String> {
     Ok(text.into())
 }
 
-fn operator(value: Value) -> Result<OperatorSettings> {
+fn operator(mut value: Value) -> Result<OperatorSettings> {
+    value.get_mut("env").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut).for_each(quote_scalar);
     let settings: OperatorSettings = from_value(value)?;
     ensure!(settings.pod.is_some() || settings.container.is_none(), "`container` needs `pod`");
     Ok(settings)
 }
 
-fn step(value: Value, folder: &Path, namespace: &str) -> Result<Step> {
+fn step(mut value: Value, folder: &Path, namespace: &str) -> Result<Step> {
+    refuse_empty(&value)?;
+    value.get_mut("timeout").into_iter().for_each(quote_scalar);
     let fields: StepFields = from_value(value)?;
     let action = match (fields.apply, fields.patch, fields.delete, fields.wait, fields.run) {
         (Some(value), None, None, None, None) => Action::Apply(manifests(value, folder).context("apply")?),
@@ -187,6 +208,7 @@ fn patch(fields: PatchFields) -> Result<Patch> {
 }
 
 fn wait(value: Value) -> Result<Wait> {
+    refuse_empty(&value)?;
     let wait: Wait = from_value(long_form(value))?;
     let expects_content = wait.condition.is_some() || wait.fields.is_some();
     ensure!(!(wait.absent && expects_content), "`absent` excludes `condition` and `fields`");

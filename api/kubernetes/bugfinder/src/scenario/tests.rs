@@ -24,10 +24,21 @@ fn parse(text: &str) -> anyhow::Result<Scenario> {
 fn states_are_compared_after_steps_that_settle_and_precede_no_wait() {
     let scenario = parse(FULL).unwrap();
     let compared = (0..=5).filter(|step| scenario.has_checkpoint(*step)).map(|step| scenario.label(step));
-    let expected = ["start of the operator", "step 2: wait for cm/a", "step 4: patch deploy.apps/b", "step 5: last"];
+    let expected = [
+        "start of the operator",
+        "step 2: wait for cm/a (apply configmap/a)",
+        "step 4: patch deploy.apps/b",
+        "step 5: last",
+    ];
     assert_eq!(Vec::from_iter(compared), expected);
     assert_eq!([1, 5].map(|step| scenario.next_action(step)), [Some(3), None]);
     assert_eq!([1, 2].map(|at| &scenario.steps[at].namespace), ["shop", "other"]);
+}
+
+#[test]
+fn separators_and_variables_without_quotes_are_accepted() {
+    let scenario = parse("---\nsteps: [run: a]\noperator: {env: {A: false, B: 1}}\n---\n# end\n").unwrap();
+    assert_eq!(Vec::from_iter(scenario.operator.env.values()), ["false", "1"]);
 }
 
 #[test]
@@ -47,6 +58,9 @@ fn a_mistake_is_named_with_its_line() {
         ("- wait: {object: a/b, absent: true, condition: Ready}", "`absent` excludes"),
         ("- {run: a, timeout: 0s}", "greater than zero"),
         ("- {run: a, settle: false}", "line 3: steps: the final state"),
+        ("- {run: a, timeout: 30}", "missing unit"),
+        ("- run: ''", "`run` is empty"),
+        ("- wait: {object: a/b, condition: }", "`condition` is empty"),
         ("steps: []", "already set"),
         ("---\nkind: Pod", "one YAML document"),
     ] {

@@ -11,5 +11,5 @@ fn scenario() -> Scenario {
 
 fn seen(verb: &str, name: &str, step: usize) -> SeenWrite {
     let write = Write { verb: verb.into(), resource: "configmaps".into(), name: name.into(), is_generated: false };
-    SeenWrite { write, step, has_precondition: verb == "update" }
+    SeenWrite { write, step, has_precondition: verb == "update", is_ignored: false }
 }

@@ -1,12 +1,14 @@
-//! The pod that an operator plays: its account and its readiness probe.
+//! The pod that an operator plays: its account, its webhooks and its readiness probe.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use kelson_common::yaml;
 use kelson_objects::Object;
-use kelson_objects::core::Container;
-use kelson_wire::kube::Client;
+use kelson_objects::core::{ConfigMap, Container};
+use kelson_wire::kube::{ApplyOptions, Client, Gvr};
+use serde_json::{Map, Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -14,6 +16,10 @@ use crate::run::{Workload, find_container};
 
 /// The default of a kubelet.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The ConfigMap with the settings of simulated nodes.
+const SETTINGS: &str = "kelson-simulation";
+const SETTINGS_NAMESPACE: &str = "kube-system";
+const SETTINGS_KEY: &str = "simulation.yaml";
 
 pub(super) struct OperatorPod {
     pub account: String,
@@ -39,6 +45,23 @@ impl OperatorPod {
         let account = Some(pod.spec().service_account_name()).filter(|name| !name.is_empty()).unwrap_or("default");
         Ok(OperatorPod { account: account.into(), probe: Probe::of(find_container(&pod, container)?) })
     }
+}
+
+/// Makes calls to simulated pods fail, unless the setup has decided on that. By default they are skipped, so objects
+/// would pass the webhooks of an operator that is down.
+pub(super) async fn refuse_simulated_calls(client: &Client) -> Result<()> {
+    let existing: ConfigMap = match client.get(&Gvr::CONFIG_MAPS, SETTINGS_NAMESPACE, SETTINGS).await {
+        Err(error) if error.is_not_found() => ConfigMap::default(),
+        other => other?,
+    };
+    let text = existing.data().get(SETTINGS_KEY).unwrap_or("{}");
+    let mut settings: Map<String, Value> = yaml::decode(text.as_bytes()).context(SETTINGS)?;
+    settings.entry("calls").or_insert("fail".into());
+
+    let data = json!({SETTINGS_KEY: Value::Object(settings).to_string()});
+    let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": SETTINGS}, "data": data});
+    let options = ApplyOptions { manager: "kelson-check", force: true };
+    Ok(client.apply(&Gvr::CONFIG_MAPS.path(SETTINGS_NAMESPACE, SETTINGS, ""), options, &object).await?)
 }
 
 impl Probe {

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{ADMIN, Cluster};
 use super::operator::OperatorProcess;
-use super::{network, state};
+use super::{network, pod, state};
 use crate::log_filter;
 use crate::run::family::Family;
 
@@ -92,6 +92,9 @@ async fn work(job: &Job, folder: &Path, tasks: &mut Tasks) -> Result<RunOutcome>
             return check::execute(&cluster, &mut operator, &scenario, request).await;
         }
         check::set_up(&cluster, &scenario).await?;
+        if scenario.operator.pod.is_some() {
+            pod::refuse_simulated_calls(cluster.admin()).await?;
+        }
         // Both make the certificates that all runs share.
         OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
         cluster.write_kubeconfig(ADMIN, &scenario.namespace)?;

@@ -69,8 +69,10 @@ impl Project {
 #[test]
 fn a_crash_between_two_writes_shows_a_bug() {
     let Some(project) = Project::with_kubectl(BUGGY, SCENARIO) else { return };
-    let report =
-        project.report(&format!("{CHECK} --patience 1s --runs 1 --junit a.xml --html a.html --log-dir logs"), 1);
+    let report = project.report(
+        &format!("{CHECK} --patience 1s --faults crash --runs 1 --junit a.xml --html a.html --log-dir logs"),
+        1,
+    );
 
     let failure = &report["failures"][0];
     assert_eq!(failure["faults"][0], "crash verb=create resource=configmaps name=invoice write=1", "{report}");

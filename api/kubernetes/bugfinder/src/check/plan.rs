@@ -67,7 +67,8 @@ pub(super) fn systematic(
     let is_possible = |fault: &Injection| kinds.contains(&fault.kind) && (uses.watches || !fault.kind.holds_watches());
     let mut planned = BTreeSet::new();
     ranked.retain(|(_, trial)| trial.iter().all(is_possible) && planned.insert(trial.clone()));
-    sort::by_key(&mut ranked, |(rank, trial)| rank + fault_rank(&trial[0]));
+    // Faults at steps are few, and come first.
+    sort::by_key(&mut ranked, |(rank, trial)| trial[0].write.as_ref().map(|_| rank + fault_rank(trial[0].kind)));
     ranked.into_iter().map(|(_, trial)| trial).collect()
 }
 
@@ -76,11 +77,11 @@ fn write_rank(seen: &SeenWrite) -> usize {
     2 * usize::from(seen.write.resource.ends_with("/status")) + 3 * usize::from(seen.step == 0)
 }
 
-fn fault_rank(fault: &Injection) -> usize {
-    match fault.kind {
+fn fault_rank(kind: FaultKind) -> usize {
+    match kind {
         FaultKind::Crash | FaultKind::LostResponse | FaultKind::Conflict => 0,
-        FaultKind::Outage | FaultKind::StaleRestart if fault.write.is_some() => 2,
-        FaultKind::ExpiredWatch if fault.write.is_some() => 3,
+        FaultKind::Outage | FaultKind::StaleRestart => 2,
+        FaultKind::ExpiredWatch => 3,
         // Client libraries handle these two.
         FaultKind::Throttle | FaultKind::LoseLease => 5,
         _ => 1,

@@ -2,8 +2,9 @@
 
 use kelson_common::sort;
 
+use super::injection::FaultKind;
 use super::writes::{is_background, resource_of};
-use crate::faults::TracedRequest;
+use crate::faults::{Fault, TracedRequest};
 use crate::report::{Entry, EntryKind};
 
 /// Most changed fields that an entry names.
@@ -33,8 +34,17 @@ fn entry(request: &TracedRequest) -> Option<Entry> {
     let status = if request.status == 0 { "no response".into() } else { request.status.to_string() };
     let applied = if request.changed { "applied, " } else { "" };
     let (kind, result) = match &request.fault {
-        Some(fault) => (EntryKind::Fault, format!("{}: {applied}{status}", fault.name())),
+        Some(fault) => (EntryKind::Fault, format!("{}: {applied}{status}", name_of(fault))),
         None => (EntryKind::Write, status),
     };
     Some(Entry { at: request.at, kind, text, result })
+}
+
+/// The name that a fault of the injector has in a check.
+fn name_of(fault: &Fault) -> &'static str {
+    match fault {
+        Fault::HoldWatch { .. } => FaultKind::StaleCache.name(),
+        Fault::ExpireWatch { .. } => FaultKind::ExpiredWatch.name(),
+        other => other.name(),
+    }
 }

@@ -117,7 +117,7 @@ impl Search<'_> {
         let plan = self.plan(scenario, &clean)?;
         let longest = |step| clean.iter().filter_map(|run| run.times.get(step).copied()).max().unwrap_or_default();
         self.template.borrow_mut().usual_times = (0..=scenario.steps.len()).map(longest).collect();
-        self.learn(clean);
+        self.learn(clean).unused_rules().into_iter().for_each(|note| self.note(note));
         self.report.borrow_mut().planned_runs = plan.len();
         self.runner.show_progress(&self.report.borrow());
 

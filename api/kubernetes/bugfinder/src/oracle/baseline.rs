@@ -34,6 +34,14 @@ impl Baseline {
         Baseline { runs: runs.to_vec(), names: Patterns::learn(&names) }
     }
 
+    /// A note for each `ignore` rule that selects no object in any clean run.
+    pub(crate) fn unused_rules(&self) -> Vec<String> {
+        let rules = self.runs.first().map_or(0, |run| run.rules.len());
+        let unused = (0..rules).filter(|index| !self.runs.iter().any(|run| run.used_rules.contains(index)));
+        let advice = "selects no compared object of a clean run. Write its kind as in a manifest, such as ConfigMap.";
+        unused.map(|index| format!("Rule {} of `ignore` {advice}", index + 1)).collect()
+    }
+
     /// The findings of all checkpoints, one for each signature, in the order of their kinds.
     pub(crate) fn judge(&self, run: &Observation) -> Vec<Finding> {
         self.judge_range(run, 0..run.checkpoints.len())
@@ -102,7 +110,7 @@ struct Comparison<'a> {
 impl Comparison<'_> {
     fn findings(&self) -> Vec<Finding> {
         let views = Vec::from_iter(self.clean.iter().chain([&self.run]));
-        let mut symptoms = liveness::endless_writes(&self.run);
+        let mut symptoms = liveness::endless_writes(&self.run, self.secrets);
         // The state of a cluster that keeps changing is arbitrary.
         if symptoms.is_empty() {
             let identities = BTreeSet::from_iter(views.iter().flat_map(|view| view.groups.keys()));
@@ -110,10 +118,7 @@ impl Comparison<'_> {
         }
 
         let mut causes = causes::fold(symptoms, &views);
-        causes.retain(|Symptom { identity, finding, .. }| {
-            let lifetimes = views.iter().flat_map(|view| &view.group(identity).lifetimes);
-            !lifetimes.map(|lifetime| &lifetime.name).any(|name| self.is_ignored(name, finding.kind))
-        });
+        causes.retain(|cause| !self.is_excused(cause));
         let mut findings = Vec::from_iter(causes.into_iter().map(|cause| cause.finding));
 
         if let Some(step) = liveness::incomplete_step(&self.run, self.secrets) {
@@ -135,7 +140,20 @@ impl Comparison<'_> {
         self.clean.iter().map(|view| count(view.group(identity))).max().unwrap_or(0)
     }
 
+    fn is_excused(&self, symptom: &Symptom) -> bool {
+        let mut lifetimes =
+            self.clean.iter().chain([&self.run]).flat_map(|view| &view.group(&symptom.identity).lifetimes);
+        lifetimes.any(|lifetime| self.is_ignored(&lifetime.name, symptom.finding.kind))
+    }
+
+    /// An object whose history is excused must still end in the right state.
     fn examine(&self, identity: &Identity) -> Option<Symptom> {
+        let symptom = self.first_symptom(identity, true)?;
+        let of_state = self.is_excused(&symptom).then(|| self.first_symptom(identity, false)).flatten();
+        of_state.or(Some(symptom))
+    }
+
+    fn first_symptom(&self, identity: &Identity, with_history: bool) -> Option<Symptom> {
         let group = self.run.group(identity);
         let is_stuck = group.finalizing.len() > self.most(identity, |group| group.finalizing.len());
         let Some(fewest) = self.clean.iter().map(|view| view.group(identity).live.len()).min() else {
@@ -145,7 +163,7 @@ impl Comparison<'_> {
         let most = self.most(identity, |group| group.live.len());
         let count = group.live.len();
 
-        let (kind, predicate) = if fewest > 0 && self.is_wrongly_deleted(identity, count < fewest) {
+        let (kind, predicate) = if with_history && fewest > 0 && self.is_wrongly_deleted(identity, count < fewest) {
             let again = if count >= fewest { " and created again" } else { "" };
             (FindingKind::WrongDeletion, format!("was deleted{again}; clean runs keep it"))
         } else if is_stuck {
@@ -163,7 +181,7 @@ impl Comparison<'_> {
             (FindingKind::MissingObject, "does not exist; clean runs have it".to_owned())
         } else if count < fewest {
             (FindingKind::MissingObject, format!("has {count} of the {fewest} instances that clean runs have"))
-        } else if self.has_missed_replacement(identity) {
+        } else if with_history && self.has_missed_replacement(identity) {
             (FindingKind::MissedReplacement, "was kept; clean runs delete it and create it again".to_owned())
         } else {
             return self.different_fields(identity);

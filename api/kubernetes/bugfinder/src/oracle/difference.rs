@@ -4,12 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fields::{self, Fields};
 use super::names::Patterns;
-use super::secrets::{HIDDEN, Secrets};
+use super::secrets::{HIDDEN, Secrets, digest};
 use super::view::{Identity, View};
 
 /// Most characters that a finding shows of a value, and how many of them precede the first difference.
 const MAX_SHOWN: usize = 80;
 const CONTEXT: usize = 20;
+
+/// Ends the path that has a digest of each unnamed element of a list, so that their fields stay together.
+const ELEMENTS: &str = "[]";
 
 /// A description for each path that differs. Empty if the group equals that of any clean run.
 pub(super) fn compare(identity: &Identity, run: &View, clean: &[View], secrets: &Secrets) -> BTreeMap<String, String> {
@@ -35,33 +38,66 @@ pub(super) fn compare(identity: &Identity, run: &View, clean: &[View], secrets: 
     let matched = candidates.map(|(view, objects)| (view, mismatches(&actual, &variation.remove_from(objects))));
     let Some((reference, paths)) = matched.min_by_key(|(_, paths)| paths.len()) else { return BTreeMap::new() };
 
-    let described = paths.into_iter().map(|(path, (actual, expected))| {
-        let actual = shown(identity, run, actual, &path, secrets);
-        let expected = shown(identity, reference, expected, &path, secrets);
+    // The elements of a list differ whenever one of their fields does.
+    let is_implied = |path: &str| {
+        path.strip_suffix(ELEMENTS)
+            .is_some_and(|list| paths.keys().any(|other| other != path && other.starts_with(list)))
+    };
+    let described = paths.iter().filter(|(path, _)| !is_implied(path)).map(|(path, (actual, expected))| {
+        let actual = shown(identity, run, *actual, path, secrets);
+        let expected = shown(identity, reference, *expected, path, secrets);
+        let path = secrets.redact(path);
         let description = describe(&path, actual.as_deref(), expected.as_deref());
         (path, description)
     });
     described.collect()
 }
 
-/// The fields of each object, without generated names and the order of lists.
 fn contents(identity: &Identity, view: &View) -> Vec<Fields> {
-    let masked = view.group(identity).live.iter().map(|(_, fields)| {
-        let mut masked = Fields::new();
-        for (path, values) in *fields {
-            let merged = masked.entry(view.mask_references(path)).or_default();
-            merged.extend(values.iter().map(|value| view.mask_references(value)));
-            merged.sort_unstable();
+    view.group(identity).live.iter().map(|(_, fields)| content(fields, view)).collect()
+}
+
+/// The fields without generated names and the order of lists.
+fn content(fields: &Fields, view: &View) -> Fields {
+    let mut content = Fields::new();
+    let mut elements: BTreeMap<&str, u64> = BTreeMap::new();
+    for (path, values) in fields {
+        let shared = shared_path(path, view);
+        let values = Vec::from_iter(values.iter().map(|value| view.mask_references(&with_sorted_keys(value))));
+        for element in fields::elements(path) {
+            // A sum does not depend on the order of its terms.
+            let sum = elements.entry(element).or_default();
+            let terms = values.iter().map(|value| digest(format!("{shared}={value}").as_bytes()));
+            *sum = terms.fold(*sum, u64::wrapping_add);
         }
-        masked
-    });
-    masked.collect()
+        content.entry(shared).or_default().extend(values);
+    }
+
+    for (element, sum) in elements {
+        content.entry(shared_path(element, view) + ELEMENTS).or_default().push(sum.to_string());
+    }
+    content.values_mut().for_each(|values| values.sort_unstable());
+    content
+}
+
+fn shared_path(path: &str, view: &View) -> String {
+    view.mask_references(&fields::without_positions(path))
+}
+
+fn with_sorted_keys(text: &str) -> String {
+    let document = text.starts_with('{').then(|| serde_json::from_str::<serde_json::Value>(text).ok()).flatten();
+    document.map_or_else(|| text.to_owned(), |document| document.to_string())
+}
+
+/// The lines of a field, and an empty line to say that it has any.
+fn lines(values: Option<&Vec<String>>) -> BTreeSet<String> {
+    values.into_iter().flatten().flat_map(|value| value.lines()).flat_map(|line| [line, ""]).map(String::from).collect()
 }
 
 /// How a group differs between clean runs.
 struct Variation {
-    /// The paths whose values vary, and whether every object has them.
-    paths: BTreeMap<String, bool>,
+    /// The paths whose values vary, each with the [`lines`] that every object has there.
+    paths: BTreeMap<String, BTreeSet<String>>,
     /// Paths with random keys.
     keys: Patterns,
 }
@@ -79,16 +115,18 @@ impl Variation {
                 values
             }));
             if variants.len() > 1 {
-                paths.insert(path.clone(), variants.iter().flatten().all(Option::is_some));
+                let common =
+                    variants.iter().flatten().map(|values| lines(*values)).reduce(|left, right| &left & &right);
+                paths.insert(path.clone(), common.unwrap_or_default());
             }
         }
         Variation { paths, keys: Patterns::learn(&all_paths) }
     }
 
-    /// A field that is always present keeps its path, so that its absence is a difference.
+    /// A field that varies keeps its constant lines, so that their absence is a difference.
     fn remove_from(&self, objects: &[Fields]) -> Vec<Fields> {
         let stable = |(path, values): (&String, &Vec<String>)| match self.paths.get(path) {
-            Some(is_always_present) => is_always_present.then(|| (path.clone(), Vec::new())),
+            Some(common) => (!common.is_empty()).then(|| (path.clone(), Vec::from_iter(common & &lines(Some(values))))),
             None => self.keys.random_words(path).is_empty().then(|| (path.clone(), values.clone())),
         };
         objects.iter().map(|fields| fields.iter().filter_map(stable).collect()).collect()
@@ -118,7 +156,7 @@ fn mismatches(actual: &[Fields], expected: &[Fields]) -> BTreeMap<String, (usize
 /// A value with its real names, in which the copy of a Secret can still be recognized.
 fn shown(identity: &Identity, view: &View, index: usize, path: &str, secrets: &Secrets) -> Option<String> {
     let (_, fields) = view.group(identity).live[index];
-    let at_path = fields.iter().filter(|(other, _)| view.mask_references(other) == path);
+    let at_path = fields.iter().filter(|(other, _)| shared_path(other, view) == path);
     let values = Vec::from_iter(at_path.flat_map(|(_, values)| values).map(String::as_str));
     if values.is_empty() {
         return None;
@@ -127,6 +165,9 @@ fn shown(identity: &Identity, view: &View, index: usize, path: &str, secrets: &S
 }
 
 fn describe(path: &str, actual: Option<&str>, expected: Option<&str>) -> String {
+    if let Some(list) = path.strip_suffix(ELEMENTS) {
+        return format!("the elements of {list} combine their values otherwise than in clean runs");
+    }
     if actual == expected {
         return format!("{path} has another secret value than in clean runs");
     }

@@ -29,6 +29,7 @@ const MAX_EFFECTS: usize = 4;
 const UNCOMPARED: &[(&str, &str)] = &[
     ("", "Event"),
     ("", "RangeAllocation"),
+    ("", "ServiceNodePort"),
     ("events.k8s.io", "Event"),
     ("coordination.k8s.io", "Lease"),
     ("coordination.k8s.io", "LeaseCandidate"),
@@ -161,7 +162,8 @@ impl History {
             namespace: metadata.namespace().to_owned(),
             name: metadata.name().to_owned(),
         };
-        let Observation { generated, nodes, secrets, rules, .. } = &mut self.observation;
+        let Observation { generated, nodes, secrets, rules, used_rules, .. } = &mut self.observation;
+        used_rules.extend((0..rules.len()).filter(|index| rules[*index].selects(&name)));
         generated.extend(names::generated_words(metadata));
         if name.is_core("Node") {
             nodes.insert(name.name.clone());
@@ -169,9 +171,12 @@ impl History {
         if name.is_core("Secret") {
             for encoded in secret_values(&mut fields::flatten(&serde_json::from_slice(&text).ok()?)) {
                 let plain = decode(encoded);
-                secrets.insert(encoded);
+                secrets.insert_exact(encoded);
                 secrets.insert(&plain);
-                secrets.insert(&mask(&plain, nodes));
+                let masked = mask(&plain, nodes);
+                if masked != plain {
+                    secrets.insert(&masked);
+                }
             }
         }
 
@@ -192,7 +197,7 @@ impl History {
         }
 
         let is_ignored = |path: &str| self.observation.rules.iter().any(|rule| rule.covers_field(&object.name, path));
-        fields.retain(|path, _| path == "metadata.deletionTimestamp" || !is_ignored(path));
+        fields.retain(|path, _| path == "metadata.deletionTimestamp" || !is_ignored(&fields::without_positions(path)));
         fields
     }
 
@@ -250,7 +255,8 @@ fn decode(encoded: &str) -> String {
 /// The generation does not count, because it also grows with ignored fields.
 fn effects(old: &Fields, new: &Fields) -> Vec<String> {
     let changed = fields::differing(old, new).into_iter().filter(|path| *path != "metadata.generation");
-    changed.take(MAX_EFFECTS).map(|path| format!("{path} changed")).collect()
+    let paths = BTreeSet::from_iter(changed.map(fields::without_positions));
+    paths.iter().take(MAX_EFFECTS).map(|path| format!("{path} changed")).collect()
 }
 
 fn parents(object: &StoredObject, fields: &Fields) -> BTreeSet<ObjectName> {

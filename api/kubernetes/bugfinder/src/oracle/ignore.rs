@@ -36,7 +36,7 @@ impl TryFrom<Rule> for Ignore {
 }
 
 impl Ignore {
-    fn selects(&self, object: &ObjectName) -> bool {
+    pub(super) fn selects(&self, object: &ObjectName) -> bool {
         let Rule { kind, namespace, name, .. } = &self.0;
         kind.as_ref().is_none_or(|kind| glob_matches(&kind.to_lowercase(), &object.kind.to_lowercase()))
             && namespace.as_ref().is_none_or(|namespace| glob_matches(namespace, &object.namespace))

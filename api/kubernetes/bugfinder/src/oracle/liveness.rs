@@ -16,7 +16,7 @@ const MIN_CHANGES_IF_FAILED: usize = 50;
 /// Finalizers of Kubernetes that wait for the deletion of dependents.
 const WAITING_FINALIZERS: [&str; 2] = ["foregroundDeletion", "kubernetes"];
 
-pub(super) fn endless_writes(view: &View) -> Vec<Symptom> {
+pub(super) fn endless_writes(view: &View, secrets: &Secrets) -> Vec<Symptom> {
     let mut by_object: BTreeMap<Identity, Vec<&ObjectChange>> = BTreeMap::new();
     let mut by_kind: BTreeMap<Identity, Vec<&ObjectChange>> = BTreeMap::new();
     for change in &view.checkpoint.late_changes {
@@ -28,13 +28,15 @@ pub(super) fn endless_writes(view: &View) -> Vec<Symptom> {
 
     // An operator that chooses a new name each time repeats no change of one object.
     let repeated = |groups: BTreeMap<Identity, Vec<&ObjectChange>>| {
-        Vec::from_iter(groups.iter().filter_map(|(identity, changes)| repeated_changes(view, identity, changes)))
+        Vec::from_iter(
+            groups.iter().filter_map(|(identity, changes)| repeated_changes(view, identity, changes, secrets)),
+        )
     };
     let symptoms = repeated(by_object);
     if symptoms.is_empty() { repeated(by_kind) } else { symptoms }
 }
 
-fn repeated_changes(view: &View, identity: &Identity, changes: &[&ObjectChange]) -> Option<Symptom> {
+fn repeated_changes(view: &View, identity: &Identity, changes: &[&ObjectChange], secrets: &Secrets) -> Option<Symptom> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for effect in changes.iter().flat_map(|change| &change.effects) {
         *counts.entry(effect).or_default() += 1;
@@ -49,8 +51,9 @@ fn repeated_changes(view: &View, identity: &Identity, changes: &[&ObjectChange])
     if counts.keys().all(|effect| effect.starts_with("status.")) {
         symptom.influence = Influence::Derived;
     }
-    let details =
-        counts.iter().map(|(effect, count)| format!("{effect} in {count} of the last {} writes", changes.len()));
+    let details = counts
+        .iter()
+        .map(|(effect, count)| format!("{} in {count} of the last {} writes", secrets.redact(effect), changes.len()));
     symptom.finding.details = details.collect();
     Some(symptom)
 }

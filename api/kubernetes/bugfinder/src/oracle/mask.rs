@@ -33,7 +33,8 @@ fn placeholder(text: &str, nodes: &BTreeSet<String>) -> Option<(usize, &'static 
     if fits(text, TOKEN_VOLUME) {
         return Some((TOKEN_VOLUME.len(), "kube-api-access-*"));
     }
-    if let Some(time) = TIMES.iter().find(|time| fits(text, time)) {
+    // The zero times of Go and Unix stand for a missing value.
+    if let Some(time) = TIMES.iter().find(|time| fits(text, time) && text.starts_with('2')) {
         let fraction_and_zone = text.bytes().skip(time.len()).take_while(|byte| b"0123456789.Z+-:".contains(byte));
         return Some((time.len() + fraction_and_zone.count(), "<time>"));
     }
@@ -56,12 +57,14 @@ fn fits(text: &str, template: &str) -> bool {
         })
 }
 
-/// `0.0.0.0` and `127.0.0.1` are settings, which no cluster allocates.
+/// Public addresses, `127.0.0.1` and networks are settings, which a fork does not allocate.
 fn address_length(text: &str) -> Option<usize> {
     let prefix = |is_part: fn(&u8) -> bool| &text[..text.bytes().take(MAX_ADDRESS).take_while(is_part).count()];
     let dotted = prefix(|byte| byte.is_ascii_digit() || *byte == b'.').trim_end_matches('.');
     if let Ok(address) = dotted.parse::<Ipv4Addr>() {
-        return (address != Ipv4Addr::LOCALHOST && !address.is_unspecified()).then_some(dotted.len());
+        let is_network = dotted.ends_with(".0") && text[dotted.len()..].starts_with('/');
+        let is_local = address.is_private() || (address.is_loopback() && address != Ipv4Addr::LOCALHOST);
+        return (is_local && !is_network).then_some(dotted.len());
     }
 
     let grouped = prefix(|byte| byte.is_ascii_hexdigit() || *byte == b':');

@@ -52,11 +52,19 @@ pub(super) fn star_words(text: &str, is_chosen: &dyn Fn(&str) -> bool) -> String
     starred
 }
 
+fn is_hash(word: &str) -> bool {
+    word.len() >= MIN_HASH && word.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// A number may be a time, and the SHA-256 in the name of a VolumeAttachment covers its node.
+pub(super) fn is_content_hash(word: &str) -> bool {
+    is_hash(word) && word.len() < 64 && !word.bytes().all(|byte| byte.is_ascii_digit())
+}
+
 /// The words of an object's name that are known to be random or hashed.
 pub(super) fn generated_words(metadata: &ObjectMeta) -> Vec<String> {
     let name = metadata.name();
-    let is_hash = |word: &&str| word.len() >= MIN_HASH && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let mut found: Vec<&str> = words(name).filter(is_hash).collect();
+    let mut found: Vec<&str> = words(name).filter(|word| is_hash(word)).collect();
 
     // The API server appends 5 characters. Pods of StatefulSets have a `generateName` too, but an ordinal after it.
     if !metadata.generate_name().is_empty() {

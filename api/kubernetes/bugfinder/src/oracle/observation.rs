@@ -30,6 +30,8 @@ pub(crate) struct Observation {
     pub(super) nodes: BTreeSet<String>,
     pub(super) secrets: Secrets,
     pub(super) rules: Vec<Ignore>,
+    /// The indices of the rules that have selected an object.
+    pub(super) used_rules: BTreeSet<usize>,
 }
 
 /// One object from its creation to its deletion. The numbers count the changes of the run, from 1.

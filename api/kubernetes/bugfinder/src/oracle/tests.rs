@@ -232,6 +232,65 @@ fn each_planted_difference_is_one_finding_with_a_stable_signature() {
 }
 
 #[test]
+fn masks_do_not_hide_settings() {
+    let rule = |resource: &str, verb: &str| json!({"resources": [resource], "verbs": [verb]});
+    let rules = json!([rule("pods", "*"), rule("secrets", "get")]);
+    for (path, clean, faulty, count) in [
+        ("rules", rules.clone(), json!([rule("pods", "get"), rule("secrets", "*")]), 1),
+        ("rules", rules, json!([rule("secrets", "get"), rule("pods", "*")]), 0),
+        ("spec.ingress", json!([]), json!([{}]), 1),
+        ("spec.initContainers", json!([{"name": "a"}, {"name": "b"}]), json!([{"name": "b"}, {"name": "a"}]), 1),
+        ("spec.image", json!("db:19.3.0.0"), json!("db:21.3.0.0"), 1),
+        ("spec.cidr", json!("192.168.1.0/24"), json!("192.168.2.0/24"), 1),
+        ("spec.expiry", json!("2030-01-01T00:00:00Z"), json!("0001-01-01T00:00:00Z"), 1),
+        ("spec.config", json!("conf-bbbb2222"), json!("conf-aaaa1111"), 1),
+        ("data.config-generation", json!("2"), json!("1"), 1),
+        ("data.file", json!("id=RANDOM\nreplicas=3"), json!("id=RANDOM\nreplicas=1"), 1),
+        ("data.file", json!("id=RANDOM\nreplicas=3"), json!("id=RANDOM\nreplicas=3"), 0),
+        ("data.file", json!("RANDOM"), json!(""), 1),
+        ("data.file", json!(r#"{"a": 1, "b": 2}"#), json!(r#"{"b": 2, "a": 1}"#), 0),
+    ] {
+        let serial = std::cell::Cell::new(0);
+        let write = |run: &mut Cluster, value: &Value| {
+            let text = value.to_string().replace("RANDOM", &serial.replace(serial.get() + 1).to_string());
+            run.create(object("Config", "conf-aaaa1111", json!({})));
+            run.create(object("Config", "conf-bbbb2222", json!({})));
+            run.set("Site", path, text.parse::<Value>().unwrap());
+        };
+        let findings = judge(0, &json!([]), &|run| write(run, &clean), &|run| write(run, &faulty));
+        assert_eq!(findings.len(), count, "{path}: {faulty}: {findings:#?}");
+    }
+}
+
+#[test]
+fn an_excused_deletion_hides_no_wrong_content_and_an_unused_rule_is_noted() {
+    let rules = json!([{"kind": "ConfigMap", "findings": ["wrong-deletion"]}, {"kind": "configmaps"}]);
+    let spoil = |run: &mut Cluster| {
+        run.replace("ConfigMap");
+        run.set("ConfigMap", "data.mode", "slow");
+    };
+    assert_eq!(judge(0, &rules, NOTHING, &|run| run.replace("ConfigMap")), []);
+    assert_eq!(signatures(&judge(0, &rules, NOTHING, &spoil)), ["different-field ConfigMap settings data.mode"]);
+
+    let notes = Baseline::learn(&[Cluster::install(0, 0, &rules).history.observation]).unused_rules();
+    assert!(matches!(&notes[..], [note] if note.starts_with("Rule 2 ")), "{notes:?}");
+}
+
+#[test]
+fn parts_and_encodings_of_a_secret_are_redacted() {
+    let mut secrets = secrets::Secrets::default();
+    secrets.insert("password=hunter2Inner\n{\"token\":\"abc123xyz\"}\na/b+");
+    let text = "password pg://app:hunter2Inner@db abc123xyz a%2Fb%2B [97 47 98 43]";
+    assert_eq!(secrets.redact(text), "password pg://app:<secret>@db <secret> <secret> [<secret>]");
+    for user in ["a", "ab", "abc"] {
+        assert!(secrets.redact(&STANDARD.encode(format!("{user}:hunter2Inner"))).contains("<secret>"));
+    }
+
+    let findings = judge(0, &json!([]), NOTHING, &|run| run.set("ConfigMap", "data.manager", "1"));
+    assert_eq!(signatures(&findings), ["different-field ConfigMap settings data.<secret>"]);
+}
+
+#[test]
 fn a_repaired_duplicate_and_a_temporary_object_are_no_findings() {
     let repair = |run: &mut Cluster| {
         run.add_pod("a");

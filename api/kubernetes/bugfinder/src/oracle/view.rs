@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::fields::{self, Fields};
 use super::mask::mask;
-use super::names::{ObjectName, Patterns, star_words};
+use super::names::{ObjectName, Patterns, is_content_hash, star_words};
 use super::observation::{Checkpoint, Lifetime, Observation};
 
 /// Shortest random word of a name that is also masked in fields. A shorter one can equal a count or a port.
@@ -50,6 +50,8 @@ pub(super) struct View<'a> {
     step_start: u64,
     /// Random words that only the comparison of clean runs reveals.
     learnt: BTreeSet<String>,
+    /// Hashes that all compared runs have. A reference to the wrong one is a difference.
+    stable: BTreeSet<&'a str>,
 }
 
 /// The names of the objects that a run has changed, with the placeholders that need no comparison.
@@ -70,8 +72,10 @@ impl<'a> View<'a> {
         let names = masked_names(run);
         let learnt = names.iter().flat_map(|name| patterns.random_words(name)).map(String::from).collect();
         let step_start = run.checkpoints[..*steps.start()].last().map_or(0, |previous| previous.changes);
+        let hashes = run.generated.iter().map(String::as_str).filter(|word| is_content_hash(word));
+        let stable = hashes.filter(|word| all.iter().all(|other| other.generated.contains(*word))).collect();
         let is_single_step = steps.start() == steps.end();
-        let mut view = View { run, checkpoint, is_single_step, groups: BTreeMap::new(), step_start, learnt };
+        let mut view = View { run, checkpoint, is_single_step, groups: BTreeMap::new(), step_start, learnt, stable };
 
         // An object that the cluster creates while it starts can precede one recording and not another.
         let starts_alike =
@@ -135,7 +139,9 @@ impl<'a> View<'a> {
     /// Masks the references to generated names in a path or a value.
     pub fn mask_references(&self, text: &str) -> String {
         star_words(text, &|word| {
-            word.len() >= MIN_REFERENCE && (self.run.generated.contains(word) || self.learnt.contains(word))
+            word.len() >= MIN_REFERENCE
+                && !self.stable.contains(word)
+                && (self.run.generated.contains(word) || self.learnt.contains(word))
         })
     }
 

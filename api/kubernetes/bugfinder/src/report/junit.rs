@@ -12,17 +12,20 @@ impl Report {
         let of_clean_runs = self.failures.iter().filter(|failure| !self.runs.iter().any(|run| run.has(failure)));
         let of_clean_runs = Vec::from_iter(of_clean_runs);
         let failures = self.count(Outcome::Failed) + usize::from(!of_clean_runs.is_empty());
+        let errors = self.count(Outcome::Error) + usize::from(!self.has_evidence());
         let skipped = self.count(Outcome::Unconfirmed) + self.count(Outcome::NotReached);
         let time = format!("{:.3}", self.duration.as_secs_f64());
 
         let document = html! {
             testsuites name="kelson check" {
                 testsuite name=(self.scenario) tests=(self.runs.len() + 1) failures=(failures)
-                    errors=(self.count(Outcome::Error)) skipped=(skipped) time=(time) {
+                    errors=(errors) skipped=(skipped) time=(time) {
                     "\n"
                     testcase classname=(self.scenario) name="clean runs" {
                         @if let Some(first) = of_clean_runs.first() {
                             failure message=(first.signature()) { (self.explain(&of_clean_runs)) }
+                        } @else if !self.has_evidence() {
+                            error message=(self.verdict()) {}
                         }
                     }
                     @for run in &self.runs { "\n" (self.test_case(run)) }

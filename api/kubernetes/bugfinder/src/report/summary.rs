@@ -32,7 +32,11 @@ impl Run {
     }
 
     pub(super) fn remark(&self) -> String {
-        self.error.clone().unwrap_or_else(|| self.signatures.join("; "))
+        match &self.error {
+            Some(error) => error.clone(),
+            None if self.unconfirmed && self.signatures.is_empty() => "see the notes".to_owned(),
+            None => self.signatures.join("; "),
+        }
     }
 
     pub(super) fn has(&self, failure: &Failure) -> bool {
@@ -64,20 +68,31 @@ impl Report {
         self.runs.iter().filter(|run| run.outcome() == outcome).count()
     }
 
+    /// Whether any run has shown the operator to be right or wrong.
+    pub(super) fn has_evidence(&self) -> bool {
+        !self.failures.is_empty() || self.count(Outcome::Passed) + self.count(Outcome::Failed) > 0
+    }
+
     pub(super) fn has_passed(&self) -> bool {
-        self.failures.is_empty() && self.count(Outcome::Failed) + self.count(Outcome::Error) == 0
+        self.has_evidence() && self.failures.is_empty() && self.count(Outcome::Failed) + self.count(Outcome::Error) == 0
     }
 
     pub(super) fn verdict(&self) -> String {
-        let found = match (self.failures.len(), self.count(Outcome::Failed)) {
+        let mut verdict = match (self.failures.len(), self.count(Outcome::Failed)) {
+            _ if !self.has_evidence() => "Nothing was checked".to_owned(),
             (0, 0) => "No failures".to_owned(),
             (0, runs) => counted(runs, "failed run"),
             (failures, _) => counted(failures, "failure"),
         };
-        match self.count(Outcome::Error) {
-            0 => found,
-            errors => format!("{found}, and {} with an error", counted(errors, "run")),
+        let open = [
+            (Outcome::Unconfirmed, "unconfirmed"),
+            (Outcome::NotReached, "not reached"),
+            (Outcome::Error, "with an error"),
+        ];
+        for (outcome, words) in open.into_iter().filter(|(outcome, _)| self.count(*outcome) > 0) {
+            verdict += &format!(", {} {words}", counted(self.count(outcome), "run"));
         }
+        verdict
     }
 
     pub(super) fn extent(&self) -> String {

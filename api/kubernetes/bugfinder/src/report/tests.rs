@@ -80,7 +80,8 @@ crash          1       2            1            0      1
 unconfirmed: crash at 1: leaked-object Job a
 error: crash at 1: no space
 note: the time ran out
-1 failure, and 1 run with an error (3 clean runs with 1 write, 6 of 9 runs with faults, 12 s, seed 7)
+1 failure, 1 run unconfirmed, 1 run not reached, 1 run with an error \
+(3 clean runs with 1 write, 6 of 9 runs with faults, 12 s, seed 7)
 ";
     assert_eq!(report("").text(false), expected);
 }
@@ -114,6 +115,13 @@ fn the_totals_of_junit_equal_its_cases_also_for_a_failed_clean_run() {
         }
         assert!(xml.contains("Repeat: kelson check --replay 1"));
     }
+}
+
+#[test]
+fn a_check_whose_faults_were_not_reached_does_not_pass() {
+    let report = Report { runs: vec![Run::default()], ..Report::default() };
+    assert!(report.text(false).contains("Nothing was checked, 1 run not reached"));
+    assert!(report.junit().contains("<error message=\"Nothing was checked"));
 }
 
 #[test]

@@ -381,6 +381,12 @@ envtest-assets: compile ## a directory for KUBEBUILDER_ASSETS: make envtest-asse
 backups: build ## a restore from SeaweedFS while pods run, as root; needs micromamba
 	@tests/suites/backups.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/backups"
 
+.PHONY: check-controllers
+check-controllers: compile ## `kelson check` on Kelson's controllers: make check-controllers SCENARIO=job ARGS="--runs 50"
+	@status=0; for scenario in tests/suites/controllers/$(or $(SCENARIO),*).yaml; do echo "$$scenario"; \
+		"$(PROGRAM)" check --operator "'$(PROGRAM)' controllers --simulated-storage" --scenario "$$scenario" $(ARGS) || status=1; \
+	done; exit $$status
+
 .PHONY: migration point-in-time
 migration: build etcd-peers ## kube-apiserver moves from three members of etcd to Kelson and back; needs micromamba
 	@tests/suites/migration.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/migration" $(ARGS)

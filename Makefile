@@ -202,6 +202,10 @@ bench: compile peers ## measures what packages contain: make bench ARGS="store -
 etcd-tests: build peers ## etcd's own end-to-end tests, about 40 minutes: make etcd-tests ONLY=TestCtlV3Watch
 	@bash tests/suites/etcd-tests.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/etcd-tests" "$(ONLY)"
 
+.PHONY: bugfinder
+bugfinder: compile etcd-peers ## `kelson check`, `kelson chaos` and KELSON_FAULTS on an operator with six bugs: make bugfinder ARGS="--only chaos"
+	@tests/suites/bugfinder.py "$(PROGRAM)" "$(KUBECTL)" "$(CACHE)/bugfinder" $(ARGS)
+
 .PHONY: h2spec
 h2spec: build ## HTTP/2 conformance of the store and the API server, about a minute; needs Go
 	@python3 -B tests/suites/h2spec.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(CACHE)/h2spec"
@@ -380,6 +384,12 @@ envtest-assets: compile ## a directory for KUBEBUILDER_ASSETS: make envtest-asse
 .PHONY: backups idle-servers kubeadm oidc overload
 backups: build ## a restore from SeaweedFS while pods run, as root; needs micromamba
 	@tests/suites/backups.py "$(CARGO_TARGET_DIR)/debug/kelson" "$(KUBECTL)" "$(PEERS)" "$(CACHE)/backups"
+
+.PHONY: check-controllers
+check-controllers: compile ## `kelson check` on Kelson's controllers: make check-controllers SCENARIO=job ARGS="--runs 50"
+	@status=0; for scenario in tests/suites/controllers/$(or $(SCENARIO),*).yaml; do echo "$$scenario"; \
+		"$(PROGRAM)" check --operator "'$(PROGRAM)' controllers --simulated-storage" --scenario "$$scenario" $(ARGS) || status=1; \
+	done; exit $$status
 
 .PHONY: migration point-in-time
 migration: build etcd-peers ## kube-apiserver moves from three members of etcd to Kelson and back; needs micromamba

@@ -27,7 +27,7 @@ const RENEWALS: u32 = 5_000;
 /// The controllers that write in the life of a scheduled Job, and the workers of each. Many CronJobs are due at once,
 /// and writes at the same time share a sync of the store.
 const JOB_CONTROLLERS: [&str; 3] = ["cronjob-controller", "job-controller", "garbage-collector-controller"];
-const JOB_WORKERS: usize = 50;
+const JOB_WORKERS: usize = 100;
 
 /// Issuer of the tokens of service accounts, the same as in clusters of kubeadm.
 pub const TOKEN_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";

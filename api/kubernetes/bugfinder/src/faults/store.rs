@@ -166,6 +166,13 @@ impl InterceptedStore {
     }
 }
 
+/// During an advance a write waits for the other tasks of its thread, so that their writes share one sync.
+async fn join_batch() {
+    if kelson_wire::clock::is_held() {
+        tokio::task::yield_now().await;
+    }
+}
+
 /// The intercepted request whose resource has this key.
 fn scope_of(key: &[u8]) -> Option<Arc<RequestScope>> {
     CURRENT.try_with(Arc::clone).ok().filter(|scope| key.starts_with(scope.key_prefix.as_bytes()))
@@ -174,6 +181,7 @@ fn scope_of(key: &[u8]) -> Option<Arc<RequestScope>> {
 #[async_trait::async_trait]
 impl Store for InterceptedStore {
     async fn put(&self, key: Bytes, value: Bytes, expected: i64, lease: i64) -> Result<Written, StoreError> {
+        join_batch().await;
         match scope_of(&key) {
             Some(scope) => Box::pin(self.change(scope, key, Some((value, lease)), expected)).await,
             None => self.0.put(key, value, expected, lease).await,
@@ -181,6 +189,7 @@ impl Store for InterceptedStore {
     }
 
     async fn delete(&self, key: Bytes, expected: i64) -> Result<Written, StoreError> {
+        join_batch().await;
         match scope_of(&key) {
             Some(scope) => Box::pin(self.change(scope, key, None, expected)).await,
             None => self.0.delete(key, expected).await,

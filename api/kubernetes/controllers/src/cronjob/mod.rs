@@ -23,6 +23,8 @@ use crate::view::{CronJob, CronJobStatus, Job, Seconds, rfc3339, since_epoch};
 
 /// Annotation of a Job with its scheduled time.
 const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
+/// Time in which the events of a run's own writes are collected. A run between them would find that the caches disagree.
+const BATCH_PERIOD: Duration = Duration::from_millis(50);
 
 /// The CronJob controller.
 pub(crate) struct CronJobs {
@@ -39,11 +41,23 @@ impl CronJobs {
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "cronjob-controller"),
         });
-        this.on_change(&context.cron_jobs, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.cron_jobs, |this, delta| {
+            let generation = |cron: &Option<Arc<CronJob>>| cron.as_ref().map(|cron| cron.metadata.generation);
+            let delay = if generation(&delta.old) == generation(&delta.new) { BATCH_PERIOD } else { Duration::ZERO };
+            this.queue.add_after(delta.latest().metadata.key().into(), delay);
+        });
         this.on_change(&context.jobs, |this, delta| {
             let meta = &delta.latest().metadata;
             let Some(owner) = meta.controller().filter(|owner| owner.kind == CRON_JOBS.kind) else { return };
-            this.queue.add(join(&meta.namespace, &owner.name));
+            let delay = match (&delta.old, &delta.new) {
+                (Some(_), Some(new)) if !plan::is_active(new) => Duration::ZERO,
+                // The plan does not depend on the progress of a Job.
+                (Some(old), Some(_)) if old.metadata.uid == meta.uid && old.metadata.controller() == Some(owner) => {
+                    return;
+                }
+                _ => BATCH_PERIOD,
+            };
+            this.queue.add_after(join(&meta.namespace, &owner.name), delay);
         });
         this
     }

@@ -68,7 +68,8 @@ fn is(job: &Job, kind: &str) -> bool {
     condition(&job.status.conditions, kind).is_some_and(|found| found.status == "True")
 }
 
-fn is_active(job: &Job) -> bool {
+/// Whether a Job is unfinished.
+pub(super) fn is_active(job: &Job) -> bool {
     !is(job, "Complete") && !is(job, "Failed")
 }
 
@@ -151,16 +152,20 @@ fn plan_start(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds, plan: &mut Plan) 
     };
     let last = seconds(cron.status.last_schedule_time.as_deref());
     let created = seconds(cron.metadata.creation_timestamp.as_deref());
-    let mut earliest = if last == 0 { created } else { last };
-    let latest_start = latest(schedule, zone, earliest, now).map_or(earliest, |(scheduled, _)| scheduled);
-    plan.recheck = schedule
-        .next(latest_start, zone)
-        .map(|next| Duration::from_secs(u64::try_from(next - now).unwrap_or(0)) + MARGIN);
+    let earliest = if last == 0 { created } else { last };
+    let delay = |next: Seconds| Duration::from_secs(u64::try_from(next - now).unwrap_or(0)) + MARGIN;
+    if let Some(next) = schedule.next(earliest, zone).filter(|next| *next > now) {
+        plan.recheck = Some(delay(next));
+        return;
+    }
+
+    let mut due = latest(schedule, zone, earliest, now);
+    plan.recheck = due.and_then(|(scheduled, _)| schedule.next(scheduled, zone)).map(delay);
     let deadline = cron.spec.starting_deadline_seconds;
     if let Some(deadline) = deadline {
-        earliest = earliest.max(now.saturating_sub(deadline));
+        due = latest(schedule, zone, earliest.max(now.saturating_sub(deadline)), now);
     }
-    let Some((scheduled, missed)) = latest(schedule, zone, earliest, now) else { return };
+    let Some((scheduled, missed)) = due else { return };
     if missed > MANY_MISSED {
         let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
         plan.events.push((false, "TooManyMissedTimes", message.into()));

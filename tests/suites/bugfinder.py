@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -28,6 +29,8 @@ BUGS = {
 }
 FIND_SECONDS = 120
 REPEATED_SHARE = 0.9
+# A replay waits for most of its time.
+CONCURRENT_REPLAYS = 6
 SEEDS = range(1, 21)
 # Only a command that hangs takes so long.
 COMMAND_SECONDS = 3600
@@ -62,14 +65,15 @@ def bug_is_found(bug: str, repeats: int, log: Path) -> str:
     assert finding["signature"] == BUGS[bug], f"found {finding['signature']}"
     assert len(failure["faults"]) == 1, f"it needs one fault, not {failure['faults']}"
 
-    replays = [run(["sh", "-c", failure["repeat"]], log) for _ in range(repeats)]
+    lines = [failure["repeat"]] * repeats + [failure["repeat"].replace(f" --bug {bug}", "")]
+    with ThreadPoolExecutor(CONCURRENT_REPLAYS) as pool:
+        *replays, corrected = pool.map(lambda line: run(["sh", "-c", line], log), lines)
+    assert corrected.returncode == 0, "the command also fails without the bug"
+
     repeated = sum(done.returncode == 1 and f"Failure 1: {finding['signature']}" in done.stdout for done in replays)
     fault = failure["faults"][0].split()[0]
     result = f"{finding['kind']:17}  {fault:13}  found in {seconds:3.0f} s, repeated {repeated} of {repeats}"
     assert seconds <= FIND_SECONDS and repeated >= REPEATED_SHARE * repeats, result
-
-    corrected = failure["repeat"].replace(f" --bug {bug}", "")
-    assert run(["sh", "-c", corrected], log).returncode == 0, "the command also fails without the bug"
     return result
 
 

@@ -31,7 +31,7 @@ pub struct CheckOptions {
     /// Kinds of faults [default: all].
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = fault_kind())]
     faults: Vec<FaultKind>,
-    /// Number of runs with faults. Those beyond the default combine several [default: one for each fault at each write].
+    /// Number of runs with faults. Those beyond the default combine several [default: each fault at each write].
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000))]
     runs: Option<u32>,
     /// Chooses the combinations.

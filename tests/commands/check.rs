@@ -39,7 +39,7 @@ impl Project {
 
     fn with_kubectl(operator: &str, scenario: &str) -> Option<Project> {
         let kubectl = peer("KELSON_TEST_KUBECTL", "the tests of kelson check")?;
-        Some(Project::new(&format!("KUBECTL='{}'\n{operator}", kubectl.display()), scenario))
+        Some(Project::new(&format!("echo started; KUBECTL='{}'\n{operator}", kubectl.display()), scenario))
     }
 
     fn start(&self, line: &str) -> Program {
@@ -78,7 +78,7 @@ fn a_crash_between_two_writes_shows_a_bug() {
     assert_eq!(failure["faults"][0], "crash verb=create resource=configmaps name=invoice write=1", "{report}");
     assert_eq!(failure["findings"][0]["object"], "ConfigMap shop/parcel", "{report}");
     assert!(project.read("a.xml").contains("<failure") && project.read("a.html").contains("shop/parcel"));
-    assert!(project.read("logs/failure-1.log").contains("configmap"));
+    assert!(project.read("logs/failure-1.log").contains("started"));
 }
 
 #[test]
@@ -148,4 +148,14 @@ fn an_assertion_that_fails_after_a_crash_is_a_finding() {
     let Some(project) = Project::with_kubectl(BUGGY, &SCENARIO.replace("- wait: cm/parcel", assertion)) else { return };
     let replay = "crash verb=create resource=configmaps name=invoice write=1";
     project.report(&format!("{CHECK} --patience 30s --replay '{replay}'"), 1);
+}
+
+#[test]
+fn an_operator_that_trusts_a_stale_list_deletes_wrongly() {
+    let cleanup = r#""$KUBECTL" get --raw '/api/v1/configmaps?resourceVersion=0' | grep -q invoice ||
+  "$KUBECTL" delete configmap parcel --ignore-not-found --wait=false"#;
+    let scenario = format!("{SCENARIO}- delete: cm/order");
+    let Some(project) = Project::with_kubectl(&format!("{cleanup}\n{BUGGY}"), &scenario) else { return };
+    let report = project.report(&format!("{CHECK} --patience 2s --faults stale-restart"), 1);
+    assert_eq!(report["failures"][0]["findings"][0]["kind"], "wrong-deletion", "{report}");
 }

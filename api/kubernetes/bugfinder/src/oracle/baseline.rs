@@ -148,7 +148,9 @@ impl Comparison<'_> {
 
     /// An object whose history is excused must still end in the right state.
     fn examine(&self, identity: &Identity) -> Option<Symptom> {
-        let symptom = self.first_symptom(identity, true)?;
+        // A volume stays attached if the next pod comes soon enough.
+        let with_history = identity.name.kind != "VolumeAttachment";
+        let symptom = self.first_symptom(identity, with_history)?;
         let of_state = self.is_excused(&symptom).then(|| self.first_symptom(identity, false)).flatten();
         of_state.or(Some(symptom))
     }

@@ -302,6 +302,16 @@ fn a_repaired_duplicate_and_a_temporary_object_are_no_findings() {
 }
 
 #[test]
+fn a_volume_may_be_attached_again() {
+    let once = |run: &mut Cluster| run.create(object("VolumeAttachment", "disk", json!({})));
+    let twice = |run: &mut Cluster| {
+        once(run);
+        run.replace("VolumeAttachment");
+    };
+    assert_eq!(judge(0, &json!([]), &once, &twice), []);
+}
+
+#[test]
 fn consequences_are_folded_into_their_cause() {
     let remove = |run: &mut Cluster| drop(["Site", "ReplicaSet", "Pod", "Service"].map(|kind| run.delete(kind)));
     let findings = judge(0, &json!([]), &remove, &|run| run.finalize("Site", "a/b"));

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{ADMIN, Cluster};
 use super::operator::OperatorProcess;
-use super::{network, state};
+use super::{network, pod, state};
 use crate::log_filter;
 use crate::run::family::Family;
 
@@ -43,6 +43,8 @@ pub fn main(folder: Option<&Path>, log: &str) -> Result<ExitCode> {
     if job.is_isolated {
         network::isolate().context("cannot create a network namespace; use --host-network")?;
     }
+    // The name in `ps` would be "exe".
+    let _ = fs::write("/proc/self/comm", "kelson");
     // Orphans stay descendants of this process.
     set_child_subreaper(Some(getpid()))?;
     kelson_allocator::use_small_pages();
@@ -90,6 +92,9 @@ async fn work(job: &Job, folder: &Path, tasks: &mut Tasks) -> Result<RunOutcome>
             return check::execute(&cluster, &mut operator, &scenario, request).await;
         }
         check::set_up(&cluster, &scenario).await?;
+        if scenario.operator.pod.is_some() {
+            pod::refuse_simulated_calls(cluster.admin()).await?;
+        }
         // Both make the certificates that all runs share.
         OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
         cluster.write_kubeconfig(ADMIN, &scenario.namespace)?;

@@ -36,7 +36,7 @@ impl TryFrom<Rule> for Ignore {
 }
 
 impl Ignore {
-    fn selects(&self, object: &ObjectName) -> bool {
+    pub(super) fn selects(&self, object: &ObjectName) -> bool {
         let Rule { kind, namespace, name, .. } = &self.0;
         kind.as_ref().is_none_or(|kind| glob_matches(&kind.to_lowercase(), &object.kind.to_lowercase()))
             && namespace.as_ref().is_none_or(|namespace| glob_matches(namespace, &object.namespace))
@@ -45,6 +45,12 @@ impl Ignore {
 
     pub(super) fn covers_object(&self, object: &ObjectName) -> bool {
         self.0.fields.is_empty() && self.0.findings.is_empty() && self.selects(object)
+    }
+
+    /// Whether the object of a request is left out as a whole.
+    pub(crate) fn covers_request(&self, request: &crate::faults::TracedRequest) -> bool {
+        let [kind, namespace, name] = [&request.kind, &request.namespace, &request.name].map(String::clone);
+        self.covers_object(&ObjectName { kind, namespace, name, ..ObjectName::default() })
     }
 
     pub(super) fn covers_finding(&self, object: &ObjectName, kind: FindingKind) -> bool {

@@ -50,7 +50,8 @@ pub(super) fn systematic(
         ranked.extend(kinds.iter().filter(applies).map(|kind| (rank, vec![at_write(*kind, None)])));
         if seen.write.verb == "create" {
             // The retry after the error does not find the object in the cache.
-            ranked.push((rank, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
+            ranked
+                .push((rank + 1, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
         }
         if uses.stale_reads && (is_first_of_step || is_first_deletion) {
             let later = scenario.next_action(seen.step).into_iter().flat_map(|next| next..=scenario.steps.len());
@@ -66,7 +67,8 @@ pub(super) fn systematic(
     let is_possible = |fault: &Injection| kinds.contains(&fault.kind) && (uses.watches || !fault.kind.holds_watches());
     let mut planned = BTreeSet::new();
     ranked.retain(|(_, trial)| trial.iter().all(is_possible) && planned.insert(trial.clone()));
-    sort::by_key(&mut ranked, |(rank, trial)| rank + fault_rank(&trial[0]));
+    // Faults at steps are few, and come first.
+    sort::by_key(&mut ranked, |(rank, trial)| trial[0].write.as_ref().map(|_| rank + fault_rank(trial[0].kind)));
     ranked.into_iter().map(|(_, trial)| trial).collect()
 }
 
@@ -75,13 +77,14 @@ fn write_rank(seen: &SeenWrite) -> usize {
     2 * usize::from(seen.write.resource.ends_with("/status")) + 3 * usize::from(seen.step == 0)
 }
 
-fn fault_rank(fault: &Injection) -> usize {
-    match fault.kind {
-        FaultKind::Outage | FaultKind::StaleRestart if fault.write.is_some() => 1,
-        FaultKind::ExpiredWatch if fault.write.is_some() => 3,
+fn fault_rank(kind: FaultKind) -> usize {
+    match kind {
+        FaultKind::Crash | FaultKind::LostResponse | FaultKind::Conflict => 0,
+        FaultKind::Outage | FaultKind::StaleRestart => 2,
+        FaultKind::ExpiredWatch => 3,
         // Client libraries handle these two.
         FaultKind::Throttle | FaultKind::LoseLease => 5,
-        _ => 0,
+        _ => 1,
     }
 }
 

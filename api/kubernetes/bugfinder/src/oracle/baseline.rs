@@ -197,16 +197,17 @@ impl Comparison<'_> {
         Some(symptom)
     }
 
-    /// Among objects with generated names, the deletion of a surplus one is a repair.
+    /// Among objects with generated names, the deletion of a surplus one is a repair. An object that clean runs
+    /// replace in this step may be replaced more often.
     fn is_wrongly_deleted(&self, identity: &Identity, is_missing: bool) -> bool {
         let deletions = self.run.step_deletions(identity).len();
         let is_more_in_step = self.clean.iter().all(|view| deletions > view.step_deletions(identity).len());
         let is_more = self.run.group(identity).deletions.len() > self.most(identity, |group| group.deletions.len());
-        let falls_lower = || {
-            let lowest = self.run.lowest_count(identity);
-            self.clean.iter().all(|view| lowest < view.lowest_count(identity))
-        };
-        is_more && (is_missing || (is_more_in_step && (identity.creator.is_none() || falls_lower())))
+        let lowest = self.run.lowest_count(identity);
+        let falls_lower = self.clean.iter().all(|view| lowest < view.lowest_count(identity));
+        let is_kept = self.clean.iter().all(|view| view.step_deletions(identity).is_empty());
+        let is_harmful = if identity.creator.is_none() { is_kept } else { falls_lower };
+        is_more && (is_missing || (is_more_in_step && is_harmful))
     }
 
     /// An operator that was down while two steps cancelled each other has nothing to replace.

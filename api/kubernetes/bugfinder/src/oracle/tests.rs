@@ -312,6 +312,12 @@ fn a_volume_may_be_attached_again() {
 }
 
 #[test]
+fn a_replacement_may_take_several_attempts() {
+    let once = |run: &mut Cluster| run.replace("Service");
+    assert_eq!(judge(0, &json!([]), &once, &|run| (0..3).for_each(|_| once(run))), []);
+}
+
+#[test]
 fn consequences_are_folded_into_their_cause() {
     let remove = |run: &mut Cluster| drop(["Site", "ReplicaSet", "Pod", "Service"].map(|kind| run.delete(kind)));
     let findings = judge(0, &json!([]), &remove, &|run| run.finalize("Site", "a/b"));

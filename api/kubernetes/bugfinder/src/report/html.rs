@@ -75,7 +75,7 @@ impl Report {
                 }
                 table.timeline {
                     tr { th.number { "time" } th { "event" } th { "subject" } th { "result" } }
-                    @for line in timeline::lines(&failure.timeline, CONTEXT) {
+                    @for line in timeline::lines(failure, CONTEXT) {
                         tr class=(line.kind.name()) {
                             td.number { (line.time) } td { (line.kind.name()) } td.text { (line.text) }
                             td { (line.result) }

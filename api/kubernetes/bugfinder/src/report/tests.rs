@@ -87,11 +87,15 @@ note: the time ran out
 }
 
 #[test]
-fn a_long_timeline_keeps_the_writes_around_a_fault() {
+fn a_long_timeline_keeps_the_writes_around_a_fault_and_on_the_object() {
     let mut entries = Vec::from_iter((0..100).map(|number| entry(number, EntryKind::Write, &number.to_string(), "")));
     entries[50].kind = EntryKind::Fault;
-    let texts = Vec::from_iter(timeline::lines(&entries, 1).into_iter().map(|line| line.text));
-    assert_eq!(texts, ["0", "… 48 more", "49", "50", "51", "… 47 more", "99"]);
+    entries[60].text = "delete jobs a-1".into();
+    entries[70].text = "delete jobs a-2".into();
+    let mut failure = Failure { timeline: entries, ..report("").failures.remove(0) };
+    failure.findings[0].object = "Job a-*".into();
+    let texts = Vec::from_iter(timeline::lines(&failure, 1).into_iter().map(|line| line.text));
+    assert_eq!(texts, ["0", "… 48 more", "49", "50", "51", "… 8 more", "delete jobs a-1", "… 38 more", "99"]);
 }
 
 #[test]

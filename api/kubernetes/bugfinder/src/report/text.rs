@@ -66,7 +66,7 @@ impl Terminal {
         }
         self.line(PLAIN, "");
 
-        let lines = timeline::lines(&failure.timeline, CONTEXT);
+        let lines = timeline::lines(failure, CONTEXT);
         let widths = lines.iter().filter(|line| !line.result.is_empty()).map(|line| line.text.chars().count());
         let width = widths.max().unwrap_or(0).min(MAX_ALIGNED);
         for timeline::Line { time, kind, text, result } in lines {

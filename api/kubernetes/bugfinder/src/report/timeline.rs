@@ -1,6 +1,9 @@
 //! Shortens a timeline for reading. Steps, faults and crashes always remain.
 
-use super::model::{Entry, EntryKind};
+use std::collections::BTreeSet;
+
+use super::model::{Entry, EntryKind, Failure};
+use crate::faults::pattern::glob_matches;
 
 pub(super) struct Line {
     pub time: String,
@@ -21,23 +24,33 @@ impl EntryKind {
     }
 }
 
-/// Merges repeated entries, and keeps `context` lines at both ends of each sequence of writes.
-pub(super) fn lines(entries: &[Entry], context: usize) -> Vec<Line> {
+/// Merges repeated entries. Of a sequence of writes it keeps `context` lines at both ends, and the first of each verb
+/// on the object of the failure.
+pub(super) fn lines(failure: &Failure, context: usize) -> Vec<Line> {
+    let object = failure.findings.first().and_then(|finding| finding.object.split_once(' '));
+    let pattern = object.map_or("", |(_, name)| name);
+
     let mut lines = Vec::new();
-    for sequence in entries.chunk_by(|left, right| left.kind == right.kind) {
+    for sequence in failure.timeline.chunk_by(|left, right| left.kind == right.kind) {
         let repeats =
             Vec::from_iter(sequence.chunk_by(|left, right| left.text == right.text && left.result == right.result));
-        if sequence[0].kind != EntryKind::Write || repeats.len() <= 2 * context + 1 {
-            lines.extend(repeats.into_iter().map(merge));
-            continue;
-        }
+        let is_long = sequence[0].kind == EntryKind::Write && repeats.len() > 2 * context + 1;
+        let mut requests = BTreeSet::new();
+        let mut omitted = 0;
+        for (index, repeat) in repeats.iter().enumerate() {
+            let words = Vec::from_iter(repeat[0].text.split(' '));
+            let is_first = words.len() > 2 && glob_matches(pattern, words[2]) && requests.insert((words[0], words[1]));
+            if is_long && !is_first && (context..repeats.len() - context).contains(&index) {
+                omitted += repeat.len();
+                continue;
+            }
 
-        let (first, rest) = repeats.split_at(context);
-        let (omitted, last) = rest.split_at(rest.len() - context);
-        let text = format!("… {} more", omitted.iter().map(|repeat| repeat.len()).sum::<usize>());
-        lines.extend(first.iter().copied().map(merge));
-        lines.push(Line { time: String::new(), kind: EntryKind::Write, text, result: String::new() });
-        lines.extend(last.iter().copied().map(merge));
+            if omitted > 0 {
+                let text = format!("… {} more", std::mem::take(&mut omitted));
+                lines.push(Line { time: String::new(), kind: EntryKind::Write, text, result: String::new() });
+            }
+            lines.push(merge(repeat));
+        }
     }
     lines
 }

@@ -16,9 +16,9 @@ use std::time::Duration;
 use kelson_objects::core;
 use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, PatchKind};
+use kelson_wire::kube::{ApiError, Gvr, ListParams, PatchKind};
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -30,6 +30,7 @@ use crate::dependents::Candidates;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
+use crate::selector_text;
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::view::{Job, JobStatus, Pod, since_epoch};
 use backoff::Backoff;
@@ -62,6 +63,8 @@ pub(crate) struct Jobs {
     backoffs: Mutex<FxHashMap<Arc<str>, Backoff>>,
     /// By the key of a Job: the resource version that its last status has replaced, until the cache has another.
     replaced: Mutex<FxHashMap<Key, Arc<str>>>,
+    /// Keys of the Jobs with a failed creation that may have taken place.
+    uncertain: Mutex<FxHashSet<Key>>,
     /// Uids of the Jobs whose deletion the watch has shown, the latest first. Their pods need no request for the Job.
     deleted: Mutex<VecDeque<Arc<str>>>,
     /// Whether `spec.managedBy` counts.
@@ -81,6 +84,7 @@ impl Jobs {
             no_backoff: Backoff::new(config),
             backoffs: Mutex::default(),
             replaced: Mutex::default(),
+            uncertain: Mutex::default(),
             deleted: Mutex::default(),
             reads_managed_by: config.job_managed_by,
             reads_replacement_policy: config.job_pod_replacement_policy,
@@ -149,6 +153,24 @@ impl Jobs {
         outcome
     }
 
+    /// After a creation with an unknown outcome, fails until the cache has all of the Job's pods. A surplus pod could
+    /// do its work before a later run deletes it.
+    async fn confirm_pods(&self, key: &Key, job: &Job, cached: &[Arc<Pod>]) -> Result<(), Error> {
+        if !self.uncertain.lock().contains(key) {
+            return Ok(());
+        }
+        let params = ListParams { label_selector: selector_text::format(&job.spec.selector), ..ListParams::default() };
+        let live = self.context.client.list::<Pod>(&Gvr::PODS, &job.metadata.namespace, &params).await?;
+
+        let known: FxHashSet<&str> = cached.iter().map(|pod| &*pod.metadata.uid).collect();
+        let is_own = |pod: &Pod| pod.controller().is_some_and(|owner| *owner.uid == *job.metadata.uid);
+        if live.items.iter().any(|pod| is_own(pod) && !known.contains(&*pod.metadata.uid)) {
+            return Err(Error::Pending(format!("the cache does not have all pods of the Job {key} yet")));
+        }
+        self.uncertain.lock().remove(key);
+        Ok(())
+    }
+
     async fn create(&self, key: &Key, job: &Job, pods: &[NewPod]) -> Result<(), Error> {
         if pods.is_empty() {
             return Ok(());
@@ -171,6 +193,9 @@ impl Jobs {
         })
         .await;
         self.expectations.created(key, pods.len() - created);
+        if !matches!(outcome, Ok(()) | Err(Error::Api(ApiError::Status { code: 400..=499, .. }))) {
+            self.uncertain.lock().insert(key.clone());
+        }
         outcome.or_else(|error| control::failed_create(&self.events, &Gvr::JOBS, meta, error))
     }
 
@@ -220,6 +245,7 @@ impl Controller for Jobs {
         }
         let Some(mut job) = self.context.jobs.get(key) else {
             self.replaced.lock().remove(key);
+            self.uncertain.lock().remove(key);
             return Ok(None);
         };
         if !self.reads_managed_by {
@@ -253,6 +279,7 @@ impl Controller for Jobs {
         let doomed: Vec<_> = plan.kill.iter().chain(&plan.retire).cloned().collect();
         self.delete(key, &job, &doomed).await?;
         if doomed.is_empty() {
+            self.confirm_pods(key, &job, &pods).await?;
             self.create(key, &job, &plan.create).await?;
         }
         Ok(plan.recheck)

@@ -1,6 +1,7 @@
 //! Single runs of a controller whose caches advance only when the test says so.
 
-use kelson_wire::kube::{Keyed, ListParams};
+use bytes::Bytes;
+use kelson_wire::kube::{Body, BoxError, Keyed, ListParams, Transport};
 
 use super::*;
 use crate::context::ControllerContext;
@@ -94,4 +95,41 @@ async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
     refresh(client, &Gvr::PODS, &context.pods).await;
     let outcome = controller.sync(&key).await;
     assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+}
+
+/// Creates pods, and answers with a timeout.
+struct LostResponses(Arc<dyn Transport>);
+
+#[async_trait::async_trait]
+impl Transport for LostResponses {
+    async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        let is_lost = request.method() == http::Method::POST && request.uri().path().ends_with("/pods");
+        let response = self.0.call(request).await?;
+        if is_lost {
+            return Ok(http::Response::builder().status(504).body(kelson_wire::kube::full("{}"))?);
+        }
+        Ok(response)
+    }
+}
+
+#[tokio::test]
+async fn a_job_does_not_repeat_a_creation_whose_response_was_lost() {
+    let gateway =
+        Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
+    let transport = LostResponses(gateway.transport(User::new("controllers", &["system:masters"])));
+    let context = Arc::new(ControllerContext::new(Client::new(Arc::new(transport), "test"), Features::default()));
+    let client = &context.client;
+    let controller = Jobs::new(&context, &Config::default());
+    let key = Key::from("default/work");
+    let mut template = template("v1");
+    template["spec"]["restartPolicy"] = "Never".into();
+    create(client, &Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": {"template": template}})).await;
+    for _ in 0..2 {
+        refresh(client, &Gvr::JOBS, &context.jobs).await;
+        controller.sync(&key).await.unwrap_err();
+    }
+
+    refresh(client, &Gvr::PODS, &context.pods).await;
+    controller.sync(&key).await.unwrap();
+    assert_eq!(list(client, &Gvr::PODS).await.len(), 1);
 }

@@ -225,6 +225,9 @@ impl Search<'_> {
             Err(error) => run.error = Some(format!("{error:#}")),
             Ok((outcome, _)) if outcome.findings.is_empty() => {
                 run.injected = !outcome.fired.contains(&false);
+                if !run.injected && outcome.prevented.is_none() && !self.options.replay.is_empty() {
+                    self.note("The operator no longer makes this request. Run the check without --replay.".into());
+                }
                 outcome
                     .prevented
                     .iter()

@@ -50,10 +50,13 @@ class Case:
 KUBERAY = Operator("kuberay", "github.com/ray-project/kuberay/ray-operator", "v1.5.0")
 LWS = Operator("lws", "sigs.k8s.io/lws", "v0.10.0", "./cmd")
 JOBSET = Operator("jobset", "sigs.k8s.io/jobset", "v0.12.0")
+SUSPENDED_PODS = tuple(f"leaked-object Pod train-{name}" for name in ("head", "head-*", "small-worker-*"))
 CASES = {
-    "kuberay": Case(KUBERAY, required=("duplicated-object Pod train-head-*",)),
-    "kuberay-fixed": Case(KUBERAY, variables={"ENABLE_DETERMINISTIC_HEAD_POD_NAME": "true"}),
-    "lws": Case(LWS, required=("missed-replacement Pod serve-*",)),
+    "kuberay": Case(KUBERAY, required=("duplicated-object Pod train-head-*",), possible=SUSPENDED_PODS),
+    "kuberay-fixed": Case(KUBERAY, possible=SUSPENDED_PODS, variables={"ENABLE_DETERMINISTIC_HEAD_POD_NAME": "true"}),
+    "lws": Case(
+        LWS, required=("missed-replacement Pod serve-*",), possible=("leaked-object ControllerRevision serve-*-*",)
+    ),
     "jobset": Case(JOBSET),
 }
 
@@ -63,7 +66,7 @@ def check(name: str, options: argparse.Namespace) -> Any:
     case = CASES[name]
     source, program = case.operator.build(options.results)
     command = [options.kelson, "check", "--operator", shlex.quote(str(program)), f"--runs={options.runs}"]
-    command += ["--scenario", SCENARIOS / f"{case.operator.name}.yaml"]
+    command += ["--scenario", SCENARIOS / f"{case.operator.name}.yaml", f"--jobs={options.jobs}"]
     command += ["-o", "json", "--html", options.results / f"{name}.html"]
 
     print(f"checking {name}", flush=True)
@@ -102,6 +105,7 @@ def main() -> bool:
         parser.add_argument(name, type=lambda path: Path(os.path.abspath(path)))
     parser.add_argument("--only", default="", help="pattern of the cases to run")
     parser.add_argument("--runs", type=int, default=50, help="runs with faults in each case")
+    parser.add_argument("--jobs", type=int, default=3, help="runs at a time")
     options = parser.parse_args()
     names = [name for name in CASES if re.search(options.only, name)]
     if not names:

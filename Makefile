@@ -202,9 +202,12 @@ bench: compile peers ## measures what packages contain: make bench ARGS="store -
 etcd-tests: build peers ## etcd's own end-to-end tests, about 40 minutes: make etcd-tests ONLY=TestCtlV3Watch
 	@bash tests/suites/etcd-tests.sh "$(CARGO_TARGET_DIR)/debug/kelson" "$(PEERS)" "$(CACHE)/etcd-tests" "$(ONLY)"
 
-.PHONY: bugfinder
+.PHONY: bugfinder bugfinder-public
 bugfinder: compile etcd-peers ## `kelson check`, `kelson chaos` and KELSON_FAULTS on an operator with six bugs: make bugfinder ARGS="--only chaos"
 	@tests/suites/bugfinder.py "$(PROGRAM)" "$(KUBECTL)" "$(CACHE)/bugfinder" $(ARGS)
+
+bugfinder-public: compile etcd-peers ## `kelson check` on KubeRay, LeaderWorkerSet and JobSet: make bugfinder-public ARGS="--only lws"
+	@tests/suites/bugfinder_public.py "$(PROGRAM)" "$(KUBECTL)" "$(CACHE)/bugfinder-public" $(ARGS)
 
 .PHONY: h2spec
 h2spec: build ## HTTP/2 conformance of the store and the API server, about a minute; needs Go

@@ -23,7 +23,7 @@ use crate::view::{CronJob, CronJobStatus, Job, Seconds, rfc3339, since_epoch};
 
 /// Annotation of a Job with its scheduled time.
 const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
-/// Time in which the events of a run's own writes are collected. A run between them would find that the caches disagree.
+/// Time in which the events of a run's own writes are collected. Between them the two caches disagree.
 const BATCH_PERIOD: Duration = Duration::from_millis(50);
 
 /// The CronJob controller.

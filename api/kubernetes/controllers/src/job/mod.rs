@@ -181,21 +181,22 @@ impl Jobs {
         let plain = control::pod_of(&template, &Gvr::JOBS, meta);
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
             let name = match pods[at].index {
-                None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await?,
+                None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await,
                 Some(index) => {
                     let body = indexed(&plain, &meta.name, index, pods[at].failures);
-                    self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await?
+                    self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await
                 }
             };
-            let message = format!("Created pod: {name}");
+            // The outcome of the round has only its first error.
+            if !matches!(name, Ok(_) | Err(ApiError::Status { code: 400..=499, .. })) {
+                self.uncertain.lock().insert(key.clone());
+            }
+            let message = format!("Created pod: {}", name?);
             self.events.normal(&Gvr::JOBS, meta, "SuccessfulCreate", &message);
             Ok(())
         })
         .await;
         self.expectations.created(key, pods.len() - created);
-        if !matches!(outcome, Ok(()) | Err(Error::Api(ApiError::Status { code: 400..=499, .. }))) {
-            self.uncertain.lock().insert(key.clone());
-        }
         outcome.or_else(|error| control::failed_create(&self.events, &Gvr::JOBS, meta, error))
     }
 

@@ -17,6 +17,10 @@ pub(super) struct Remains {
 }
 
 impl Remains {
+    pub(super) fn has_failures(&self) -> bool {
+        !self.failures.is_empty()
+    }
+
     /// Adds the remaining objects of a resource.
     pub(super) fn add<'a>(&mut self, gvr: &Gvr, objects: impl Iterator<Item = &'a ObjectMeta>) {
         let mut count = 0;

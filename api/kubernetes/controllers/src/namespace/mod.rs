@@ -195,6 +195,7 @@ impl Controller for Namespaces {
         };
         // A group that cannot be discovered may have objects in the namespace.
         let is_empty = remains.is_empty() && discovery.is_none();
+        let has_failed = remains.has_failures() || discovery.is_some();
         control::or_absent(self.note(&namespace, &remains, discovery).await)?;
         if is_empty {
             return control::or_absent(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
@@ -202,7 +203,9 @@ impl Controller for Namespaces {
         // The interval grows with the time since the deletion.
         let age = since_epoch(clock::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
         if age >= STUCK_AGE && clock::is_held() {
-            return Ok(Some(self.paused.pause(key)));
+            let pause = self.paused.pause(key);
+            // No event announces the end of a failure.
+            return Ok(Some(if has_failed { pause.min(Duration::from_secs(age.unsigned_abs() / 2)) } else { pause }));
         }
         Ok(Some(Duration::from_secs(u64::try_from(age / 2).unwrap_or(1).clamp(1, 15))))
     }

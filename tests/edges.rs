@@ -124,6 +124,7 @@ const CONFINED: &[(&str, &[&str])] = &[
             "kelson-client",
             "kelson-benches",
             "kelson-addons",
+            "kelson-bugfinder",
         ],
     ),
     // The flags of a benchmark are its parameters, and are defined beside its workloads.

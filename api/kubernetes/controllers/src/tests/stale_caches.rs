@@ -71,7 +71,9 @@ async fn a_deleted_owner_does_not_replace_its_orphans() {
     patch_only_pod(client, "", json!({"metadata": {"ownerReferences": null}})).await;
     refresh(client, &Gvr::PODS, &context.pods).await;
     let outcome = controller.sync(&key).await;
-    assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+    let pods = list(client, &Gvr::PODS).await;
+    assert_eq!(pods.len(), 1, "{outcome:?}");
+    assert_eq!(pods[0]["metadata"]["ownerReferences"], Value::Null);
 }
 
 #[tokio::test]
@@ -127,6 +129,7 @@ async fn a_job_does_not_repeat_a_creation_whose_response_was_lost() {
     for _ in 0..2 {
         refresh(client, &Gvr::JOBS, &context.jobs).await;
         controller.sync(&key).await.unwrap_err();
+        assert_eq!(list(client, &Gvr::PODS).await.len(), 1);
     }
 
     refresh(client, &Gvr::PODS, &context.pods).await;

@@ -11,19 +11,18 @@ use base64::prelude::BASE64_STANDARD;
 use kelson_common::tls::jws;
 use kelson_objects::core::ConfigMap;
 use kelson_objects::{Map, Object, json_view};
+use kelson_wire::keyed;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, timestamp};
-use kelson_wire::{clock, keyed};
+use kelson_wire::kube::{Gvr, ObjectMeta, timestamp};
 use ring::hmac;
 use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::view::{Seconds, since_epoch};
+use crate::view::{Seconds, now_seconds, since_epoch};
 
 const TYPE: &str = "type=bootstrap.kubernetes.io/token";
 /// Namespace of the tokens.
@@ -112,10 +111,9 @@ pub(crate) struct BootstrapTokens {
 impl BootstrapTokens {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>, duty: TokenDuty) -> Arc<BootstrapTokens> {
-        let params = ListParams { field_selector: TYPE.into(), ..ListParams::default() };
         let this = Arc::new(BootstrapTokens {
             context: context.clone(),
-            tokens: context.watch(Gvr::SECRETS, params),
+            tokens: context.watch_selected(Gvr::SECRETS, TYPE),
             queue: WorkQueue::new(Duration::ZERO),
         });
         this.on_change(&this.tokens, move |this, delta| {
@@ -142,10 +140,10 @@ impl BootstrapTokens {
         let map: ConfigMap = client.get(&Gvr::CONFIG_MAPS, namespace, name).await?;
         let mut tokens = self.tokens.all();
         tokens.retain(|token| &*token.metadata.namespace == NAMESPACE);
-        if let Some(data) = plan(map.data().json(), &tokens, since_epoch(clock::now())) {
+        if let Some(data) = plan(map.data().json(), &tokens, now_seconds()) {
             let meta: ObjectMeta = serde_json::from_value(map.metadata().json().clone())?;
             let patch = json!({"metadata": {"resourceVersion": meta.resource_version}, "data": data});
-            control::patch(client, &Gvr::CONFIG_MAPS, &meta, &patch).await?;
+            self.context.api(&Gvr::CONFIG_MAPS).patch(&meta, &patch).await?;
         }
         Ok(())
     }
@@ -155,24 +153,20 @@ fn cluster_info() -> Key {
     crate::context::join(CLUSTER_INFO.0, CLUSTER_INFO.1)
 }
 
+queued!(BootstrapTokens, "bootstrap token");
+
 impl Controller for BootstrapTokens {
-    const NAME: &'static str = "bootstrap token";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if *key == cluster_info() {
             return self.sign().await.map(|()| None);
         }
         let Some(token) = self.tokens.get(key) else { return Ok(None) };
         let Some(expiry) = token.expiry() else { return Ok(None) };
-        let left = expiry - since_epoch(clock::now());
+        let left = expiry - now_seconds();
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }
-        control::delete(&self.context.client, &Gvr::SECRETS, &token.metadata).await?;
+        self.context.api(&Gvr::SECRETS).delete(&token.metadata).await?;
         Ok(None)
     }
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::ClusterRole;
 
@@ -34,19 +34,15 @@ impl RoleAggregation {
     }
 }
 
+queued!(RoleAggregation, "clusterrole-aggregation");
+
 impl Controller for RoleAggregation {
-    const NAME: &'static str = "clusterrole-aggregation";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(role) = self.context.cluster_roles.get(key) else { return Ok(None) };
         if let Some(rules) = aggregated(&role, self.context.cluster_roles.all()).filter(|rules| *rules != role.rules) {
             let meta = &role.metadata;
             let patch = json!({"metadata": control::guard(meta), "rules": rules});
-            control::patch(&self.context.client, &Gvr::CLUSTER_ROLES, meta, &patch).await?;
+            self.context.api(&Gvr::CLUSTER_ROLES).patch(meta, &patch).await?;
         }
         Ok(None)
     }

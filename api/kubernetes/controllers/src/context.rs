@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::config::Config;
+use crate::control::ResourceClient;
 use crate::controller::{spawn, spawn_supervised};
 use crate::dependents::DependentIndex;
 use crate::discovery::Discovery;
@@ -30,6 +32,7 @@ pub(crate) type ByNamespace<T> = Arc<Index<Arc<str>, T>>;
 #[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub client: Client,
+    pub config: Arc<Config>,
     pub features: Features,
     pub discovery: Arc<Discovery>,
     pub definitions: Arc<Informer<PartialObject>>,
@@ -86,7 +89,7 @@ pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 impl ControllerContext {
     /// Creates the informers with empty caches.
-    pub(crate) fn new(client: Client, features: Features) -> ControllerContext {
+    pub(crate) fn new(client: Client, config: Config, features: Features) -> ControllerContext {
         let pods = Informer::<Pod>::new(Gvr::PODS);
         let replica_sets = Informer::<ReplicaSet>::new(Gvr::REPLICA_SETS);
         let deployments = Informer::<Deployment>::new(Gvr::DEPLOYMENTS);
@@ -106,6 +109,7 @@ impl ControllerContext {
         });
         ControllerContext {
             client,
+            config: Arc::new(config),
             features,
             discovery,
             definitions,
@@ -158,9 +162,20 @@ impl ControllerContext {
         Arc::new(ControllerContext { client, ..self.clone() })
     }
 
-    /// Returns a new informer for the objects that match the selectors. It is started with the others. Its cache stays
-    /// empty if the API server does not have the resource.
-    pub(crate) fn watch<T: Keyed>(&self, gvr: Gvr, params: ListParams) -> Arc<Informer<T>> {
+    /// Returns the client for one resource.
+    pub(crate) fn api<'a>(&'a self, gvr: &'a Gvr) -> ResourceClient<'a> {
+        ResourceClient::new(&self.client, gvr)
+    }
+
+    /// Returns a new informer. It is started with the others. Its cache stays empty if the API server does not have the
+    /// resource.
+    pub(crate) fn watch<T: Keyed>(&self, gvr: Gvr) -> Arc<Informer<T>> {
+        self.watch_selected(gvr, "")
+    }
+
+    /// Like [`ControllerContext::watch`], for the objects that match a field selector.
+    pub(crate) fn watch_selected<T: Keyed>(&self, gvr: Gvr, field_selector: &str) -> Arc<Informer<T>> {
+        let params = ListParams { field_selector: field_selector.into(), ..ListParams::default() };
         let informer = Informer::<T>::selected(gvr, params);
         self.requested.lock().push(informer.clone());
         self.just_requested.lock().push(informer.clone());

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use kelson_objects::{Object, core, meta};
-use kelson_wire::clock;
+use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
 use crate::error::Error;
 use crate::events::Events;
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
-use crate::view::{PartialObject, Pod, rfc3339, since_epoch};
+use crate::view::{AnyObject, PartialObject, Pod, now_seconds, rfc3339};
 
 /// Label of pods with the revision of their template.
 pub(crate) const REVISION_LABEL: &str = "controller-revision-hash";
@@ -55,112 +55,152 @@ pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta) -> Value {
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
 }
 
-/// Deletes an object if it still has the same uid. An object that does not exist any more is not an error.
-pub(crate) async fn delete(client: &Client, gvr: &Gvr, object: &ObjectMeta) -> Result<(), Error> {
-    delete_with(client, gvr, object, &json!({"preconditions": {"uid": object.uid}})).await
+/// Completes a new object of the resource `gvr` with its type, and with the namespace of `owner`, which controls it.
+pub(crate) fn dependent(gvr: &Gvr, owner_gvr: &Gvr, owner: &ObjectMeta, body: Value) -> Value {
+    let mut object = AnyObject::from(body);
+    object.set_api_version(gvr.api_version());
+    object.set_kind(gvr.kind);
+    object.metadata_mut().set_namespace(&*owner.namespace);
+    object.metadata_mut().owner_references_mut().push(controller_ref(owner_gvr, owner));
+    object.into()
 }
 
-/// Makes `owner` the controller of an object without one.
-pub(crate) async fn adopt(
-    client: &Client,
-    gvr: &Gvr,
-    object: &ObjectMeta,
-    owner_gvr: &Gvr,
-    owner: &ObjectMeta,
-) -> Result<(), Error> {
-    let metadata = json!({"uid": object.uid, "ownerReferences": [controller_ref(owner_gvr, owner)]});
-    patch_metadata(client, gvr, object, metadata).await
-}
-
-/// Removes the reference to `owner` from an object that the owner does not select any more.
-pub(crate) async fn release(client: &Client, gvr: &Gvr, object: &ObjectMeta, owner_uid: &str) -> Result<(), Error> {
-    let metadata = json!({"uid": object.uid, "ownerReferences": [{"$patch": "delete", "uid": owner_uid}]});
-    match patch_metadata(client, gvr, object, metadata).await {
-        // The reference does not exist any more.
-        Err(Error::Api(ApiError::Status { code: 422, .. })) => Ok(()),
-        released => released,
+/// Returns the merge patch that turns one map into another.
+pub(crate) fn map_patch(old: &StringMap, new: &StringMap) -> Value {
+    let mut patch = json!(new);
+    for gone in old.keys().filter(|name| !new.contains_key(*name)) {
+        patch[gone] = Value::Null;
     }
+    patch
 }
 
-/// Fails unless the API confirms that an owner still exists and is not terminating. A run that went on without the
-/// adoption would replace the objects that the owner's deletion has orphaned.
-pub(crate) async fn confirm_adopter(client: &Client, gvr: &Gvr, owner: &ObjectMeta) -> Result<(), Error> {
-    let fresh = get_live::<PartialObject>(client, gvr, &owner.namespace, &owner.name).await?;
-    if fresh.is_none_or(|fresh| fresh.metadata.uid != owner.uid || fresh.metadata.is_terminating()) {
-        return Err(Error::Pending(format!(
-            "the cache does not show the deletion of {} {} yet",
-            gvr.kind,
-            owner.key()
-        )));
+/// Whether an object has a finalizer.
+pub(crate) fn has_finalizer(object: &ObjectMeta, finalizer: &str) -> bool {
+    object.finalizers.iter().any(|one| one == finalizer)
+}
+
+/// Requests for the objects of one resource.
+#[derive(Clone, Copy)]
+pub(crate) struct ResourceClient<'a> {
+    pub client: &'a Client,
+    pub gvr: &'a Gvr,
+}
+
+impl<'a> ResourceClient<'a> {
+    pub(crate) fn new(client: &'a Client, gvr: &'a Gvr) -> ResourceClient<'a> {
+        ResourceClient { client, gvr }
     }
-    Ok(())
-}
 
-/// Makes the API server store an object again, with defaults that were added since it was written. Returns the object.
-pub(crate) async fn rewrite<T: Keyed>(client: &Client, gvr: &Gvr, object: &ObjectMeta) -> Result<Arc<T>, Error> {
-    let patch = json!({"metadata": {"uid": object.uid}});
-    let rewritten = client.patch(gvr, &object.namespace, &object.name, "", PatchKind::Merge, &patch).await?;
-    Ok(Arc::new(rewritten))
-}
+    /// Reads an object from the API server. `None` if it does not exist.
+    pub(crate) async fn get_live<T: DeserializeOwned>(self, namespace: &str, name: &str) -> Result<Option<T>, Error> {
+        match self.client.get(self.gvr, namespace, name).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            outcome => Ok(Some(outcome?)),
+        }
+    }
 
-/// Applies a merge patch to the status of an object.
-pub(crate) async fn patch_status(client: &Client, gvr: &Gvr, object: &ObjectMeta, patch: &Value) -> Result<(), Error> {
-    Ok(client.patch_status(gvr, &object.namespace, &object.name, PatchKind::Merge, patch).await?)
-}
+    /// Creates an object.
+    pub(crate) async fn create(self, namespace: &str, object: &impl Serialize) -> Result<(), ApiError> {
+        self.client.create::<IgnoredAny>(self.gvr, namespace, object).await.map(drop)
+    }
 
-/// Applies a merge patch to an object.
-pub(crate) async fn patch(
-    client: &Client,
-    gvr: &Gvr,
-    object: &ObjectMeta,
-    patch: &impl Serialize,
-) -> Result<(), Error> {
-    client.patch::<IgnoredAny>(gvr, &object.namespace, &object.name, "", PatchKind::Merge, patch).await?;
-    Ok(())
-}
+    /// Replaces an object, or its subresource `part` if that is not empty.
+    pub(crate) async fn update(self, object: &ObjectMeta, part: &str, new: &impl Serialize) -> Result<(), Error> {
+        self.client.update::<IgnoredAny>(self.gvr, &object.namespace, &object.name, part, new).await?;
+        Ok(())
+    }
 
-/// Applies a strategic merge patch to the metadata of an object, unless that was deleted or replaced.
-pub(crate) async fn patch_metadata(client: &Client, gvr: &Gvr, object: &ObjectMeta, patch: Value) -> Result<(), Error> {
-    let ObjectMeta { namespace, name, .. } = object;
-    let patch = json!({"metadata": patch});
-    ignore_gone(client.patch::<IgnoredAny>(gvr, namespace, name, "", PatchKind::Strategic, &patch).await)
-}
+    /// Applies a merge patch to an object, or to its subresource `part` if that is not empty. Returns the object.
+    pub(crate) async fn patch_part<T: DeserializeOwned>(
+        self,
+        object: &ObjectMeta,
+        part: &str,
+        patch: &impl Serialize,
+    ) -> Result<T, Error> {
+        Ok(self.client.patch(self.gvr, &object.namespace, &object.name, part, PatchKind::Merge, patch).await?)
+    }
 
-/// Adds a finalizer. The write fails with a conflict if the object has changed.
-pub(crate) async fn add_finalizer(
-    client: &Client,
-    gvr: &Gvr,
-    object: &ObjectMeta,
-    finalizer: &str,
-) -> Result<(), Error> {
-    let mut finalizers: Vec<&str> = object.finalizers.iter().map(String::as_str).collect();
-    finalizers.push(finalizer);
-    set_finalizers(client, gvr, object, &finalizers).await
-}
+    /// Applies a merge patch to an object.
+    pub(crate) async fn patch(self, object: &ObjectMeta, patch: &impl Serialize) -> Result<(), Error> {
+        self.patch_part::<IgnoredAny>(object, "", patch).await.map(drop)
+    }
 
-/// Removes a finalizer. The write fails with a conflict if the object has changed.
-pub(crate) async fn remove_finalizer(
-    client: &Client,
-    gvr: &Gvr,
-    object: &ObjectMeta,
-    finalizer: &str,
-) -> Result<(), Error> {
-    let finalizers: Vec<&str> = object.finalizers.iter().map(String::as_str).filter(|one| *one != finalizer).collect();
-    set_finalizers(client, gvr, object, &finalizers).await
-}
+    /// Applies a merge patch to the status of an object.
+    pub(crate) async fn patch_status(self, object: &ObjectMeta, patch: &Value) -> Result<(), Error> {
+        Ok(self.client.patch_status(self.gvr, &object.namespace, &object.name, PatchKind::Merge, patch).await?)
+    }
 
-async fn set_finalizers(client: &Client, gvr: &Gvr, object: &ObjectMeta, finalizers: &[&str]) -> Result<(), Error> {
-    let patch = json!({"metadata": {
-        "uid": object.uid, "resourceVersion": object.resource_version, "finalizers": finalizers,
-    }});
-    or_absent(self::patch(client, gvr, object, &patch).await)
+    /// Applies a strategic merge patch to the status of an object, which merges conditions by their type.
+    pub(crate) async fn patch_conditions(self, object: &ObjectMeta, patch: &Value) -> Result<(), ApiError> {
+        self.client.patch_status(self.gvr, &object.namespace, &object.name, PatchKind::Strategic, patch).await
+    }
+
+    /// Merges fields into the status. The write fails if the object was replaced by another of its name.
+    pub(crate) async fn set_status(self, object: &ObjectMeta, status: Value) -> Result<(), Error> {
+        self.patch_status(object, &json!({"metadata": {"uid": object.uid}, "status": status})).await
+    }
+
+    /// Merges fields into the status. The write fails with a conflict if the object has changed.
+    pub(crate) async fn set_status_if_unchanged(self, object: &ObjectMeta, status: Value) -> Result<(), Error> {
+        self.patch_status(object, &json!({"metadata": guard(object), "status": status})).await
+    }
+
+    /// Applies a strategic merge patch to the metadata of an object, unless that was deleted or replaced.
+    pub(crate) async fn patch_metadata(self, object: &ObjectMeta, patch: Value) -> Result<(), Error> {
+        let ObjectMeta { namespace, name, .. } = object;
+        let patch = json!({"metadata": patch});
+        ignore_gone(self.client.patch::<IgnoredAny>(self.gvr, namespace, name, "", PatchKind::Strategic, &patch).await)
+    }
+
+    /// Makes the API server store an object again, with the defaults that were added since. Returns the object.
+    pub(crate) async fn rewrite<T: Keyed>(self, object: &ObjectMeta) -> Result<Arc<T>, Error> {
+        self.patch_part(object, "", &json!({"metadata": {"uid": object.uid}})).await.map(Arc::new)
+    }
+
+    /// Deletes an object if it still has the same uid. An object that does not exist any more is not an error.
+    pub(crate) async fn delete(self, object: &ObjectMeta) -> Result<(), Error> {
+        self.delete_with(object, &json!({"preconditions": {"uid": object.uid}})).await
+    }
+
+    /// Deletes an object with these `DeleteOptions`. It is no error if the object does not exist.
+    pub(crate) async fn delete_with(self, object: &ObjectMeta, options: &Value) -> Result<(), Error> {
+        or_absent(self.client.delete(self.gvr, &object.namespace, &object.name, options).await.map_err(Error::from))
+    }
+
+    /// Fails unless the API confirms that an owner still exists and is not terminating. A run that went on without the
+    /// adoption would replace the objects that the owner's deletion has orphaned.
+    pub(crate) async fn confirm_adopter(self, owner: &ObjectMeta) -> Result<(), Error> {
+        let fresh = self.get_live::<PartialObject>(&owner.namespace, &owner.name).await?;
+        if fresh.is_none_or(|fresh| fresh.metadata.uid != owner.uid || fresh.metadata.is_terminating()) {
+            let message = format!("the cache does not show the deletion of {} {} yet", self.gvr.kind, owner.key());
+            return Err(Error::Pending(message));
+        }
+        Ok(())
+    }
+
+    /// Adds a finalizer. The write fails with a conflict if the object has changed.
+    pub(crate) async fn add_finalizer(self, object: &ObjectMeta, finalizer: &str) -> Result<(), Error> {
+        let all = object.finalizers.iter().map(String::as_str).chain([finalizer]).collect();
+        self.set_finalizers(object, all).await
+    }
+
+    /// Removes a finalizer. The write fails with a conflict if the object has changed.
+    pub(crate) async fn remove_finalizer(self, object: &ObjectMeta, finalizer: &str) -> Result<(), Error> {
+        let kept = object.finalizers.iter().map(String::as_str).filter(|one| *one != finalizer).collect();
+        self.set_finalizers(object, kept).await
+    }
+
+    async fn set_finalizers(self, object: &ObjectMeta, finalizers: Vec<&str>) -> Result<(), Error> {
+        let metadata = json!({"uid": object.uid, "resourceVersion": object.resource_version, "finalizers": finalizers});
+        or_absent(self.patch(object, &json!({"metadata": metadata})).await)
+    }
 }
 
 /// Returns the condition `DisruptionTarget` for a pod that is about to be deleted.
 pub(crate) fn disruption_target(pod: &ObjectMeta, reason: &str, message: &str) -> Value {
     json!({
         "type": "DisruptionTarget", "status": "True", "reason": reason, "message": message,
-        "observedGeneration": pod.generation, "lastTransitionTime": rfc3339(since_epoch(clock::now())),
+        "observedGeneration": pod.generation, "lastTransitionTime": rfc3339(now_seconds()),
     })
 }
 
@@ -168,22 +208,10 @@ pub(crate) fn disruption_target(pod: &ObjectMeta, reason: &str, message: &str) -
 pub(crate) async fn evict(client: &Client, pod: &ObjectMeta, reason: &str, message: &str) -> Result<(), Error> {
     let patch =
         json!({"metadata": {"uid": pod.uid}, "status": {"conditions": [disruption_target(pod, reason, message)]}});
-    match client.patch_status(&Gvr::PODS, &pod.namespace, &pod.name, PatchKind::Strategic, &patch).await {
-        Ok(()) => delete(client, &Gvr::PODS, pod).await,
+    let pods = ResourceClient::new(client, &Gvr::PODS);
+    match pods.patch_conditions(pod, &patch).await {
+        Ok(()) => pods.delete(pod).await,
         failed => ignore_gone(failed),
-    }
-}
-
-/// Reads an object from the API server. `None` if it does not exist.
-pub(crate) async fn get_live<T: serde::de::DeserializeOwned>(
-    client: &Client,
-    gvr: &Gvr,
-    namespace: &str,
-    name: &str,
-) -> Result<Option<T>, Error> {
-    match client.get(gvr, namespace, name).await {
-        Err(error) if error.is_not_found() => Ok(None),
-        outcome => Ok(Some(outcome?)),
     }
 }
 
@@ -198,11 +226,6 @@ pub(crate) fn ignore_gone<T>(outcome: Result<T, ApiError>) -> Result<(), Error> 
         Err(error) if !error.is_gone() => Err(error.into()),
         _ => Ok(()),
     }
-}
-
-/// Deletes an object with these `DeleteOptions`. It is no error if the object does not exist.
-pub(crate) async fn delete_with(client: &Client, gvr: &Gvr, object: &ObjectMeta, options: &Value) -> Result<(), Error> {
-    or_absent(client.delete(gvr, &object.namespace, &object.name, options).await.map_err(Error::from))
 }
 
 /// Turns the error for an object that does not exist into an empty result.
@@ -220,7 +243,7 @@ pub(crate) async fn delete_pods(
 ) -> Result<(), Error> {
     let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
         let pod = &pods[at].metadata;
-        delete(client, &Gvr::PODS, pod).await?;
+        ResourceClient::new(client, &Gvr::PODS).delete(pod).await?;
         events.normal(gvr, owner, "SuccessfulDelete", &format!("Deleted pod: {}", pod.name));
         Ok(())
     })

@@ -13,17 +13,35 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::error::Error;
+use crate::expectation::Expectations;
 use crate::periodic::PausedKeys;
 use crate::queue_metrics;
 
-/// Control loop with a work queue.
-pub(crate) trait Controller: Send + Sync + 'static {
-    /// Name for log messages.
+/// Owner of a work queue. [`queued`] implements it.
+pub(crate) trait Queued {
+    /// Name for log messages and metrics.
     const NAME: &'static str;
 
     /// Returns the work queue.
     fn queue(&self) -> &WorkQueue;
+}
 
+/// Implements [`Queued`] for a struct with the field `queue`.
+macro_rules! queued {
+    ($controller:ty, $name:literal) => {
+        impl $crate::controller::Queued for $controller {
+            const NAME: &'static str = $name;
+
+            fn queue(&self) -> &kelson_wire::kube::work_queue::WorkQueue {
+                &self.queue
+            }
+        }
+    };
+}
+pub(crate) use queued;
+
+/// Control loop with a work queue.
+pub(crate) trait Controller: Queued + Send + Sync + 'static {
     /// Returns the objects that it does not poll during an advance of the clock, if it has such.
     fn paused(&self) -> Option<&PausedKeys> {
         None
@@ -45,6 +63,22 @@ pub(crate) trait Controller: Send + Sync + 'static {
             if let Some(this) = this.upgrade() {
                 handler(&this, delta);
             }
+        });
+    }
+
+    /// Queues the keys of these objects.
+    fn queue_each<T: Keyed>(&self, objects: impl IntoIterator<Item = Arc<T>>) {
+        objects.into_iter().for_each(|object| self.queue().add(object.meta().key().into()));
+    }
+
+    /// Queues the object of each event of an informer. A deleted one loses its expectations.
+    fn queue_owners<T: Keyed>(self: &Arc<Self>, informer: &Informer<T>, expectations: fn(&Self) -> &Expectations) {
+        self.on_change(informer, move |this, delta| {
+            let key: Key = delta.latest().meta().key().into();
+            if delta.new.is_none() {
+                expectations(this).forget(&key);
+            }
+            this.queue().add(key);
         });
     }
 

@@ -6,6 +6,24 @@ use kelson_wire::kube::{Client, Gvr, ObjectMeta, ObjectReference, Recorder};
 /// dropped.
 const RATE: u32 = 10;
 
+/// An event that a plan asks for.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Notice {
+    kind: &'static str,
+    pub reason: &'static str,
+    pub message: String,
+}
+
+impl Notice {
+    pub(crate) fn normal(reason: &'static str, message: impl Into<String>) -> Notice {
+        Notice { kind: "Normal", reason, message: message.into() }
+    }
+
+    pub(crate) fn warning(reason: &'static str, message: impl Into<String>) -> Notice {
+        Notice { kind: "Warning", reason, message: message.into() }
+    }
+}
+
 /// Event recorder of one controller. Recording never blocks, and events can be lost.
 pub(crate) struct Events {
     recorder: Recorder,
@@ -15,6 +33,11 @@ impl Events {
     /// Creates the recorder for a component such as `replicaset-controller`.
     pub(crate) fn new(client: &Client, component: &'static str) -> Events {
         Events { recorder: Recorder::new(client.clone(), component, RATE) }
+    }
+
+    /// Records a planned event.
+    pub(crate) fn record(&self, gvr: &Gvr, about: &ObjectMeta, notice: &Notice) {
+        self.recorder.event(&reference(gvr, about), notice.kind, notice.reason, &notice.message);
     }
 
     /// Records an event of type `Normal`.

@@ -8,9 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::clock::Instant;
+use kelson_wire::kube::Delta;
 use kelson_wire::kube::work_queue::Key;
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
+
+use crate::view::Pod;
 
 /// Time after which unmet expectations expire.
 const EXPIRY: Duration = Duration::from_secs(300);
@@ -59,6 +62,16 @@ impl Expectations {
     pub(crate) fn created(&self, key: &str, count: usize) {
         if let Some(entry) = self.pending.lock().get_mut(key) {
             entry.creations -= i64::try_from(count).unwrap_or(i64::MAX);
+        }
+    }
+
+    /// Records the event of a pod. A terminating pod counts as deleted.
+    pub(crate) fn observe(&self, key: &str, delta: &Delta<Pod>) {
+        if delta.old.is_none() {
+            self.created(key, 1);
+        }
+        if delta.new.as_ref().is_none_or(|new| new.deleted != 0) {
+            self.deleted(key, &delta.latest().metadata.uid);
         }
     }
 

@@ -3,10 +3,16 @@
 use kelson_wire::kube::Gvr;
 
 use crate::config::Config;
-use crate::kinds::PROMOTIONS;
 
 /// Minor version of Kubernetes that is implemented.
 const NEWEST_MINOR: u32 = 37;
+/// Resources with the minor version of Kubernetes in which they became stable, and their API version before it.
+const PROMOTIONS: [(Gvr, u32, &str); 4] = [
+    (Gvr::TRUST_BUNDLES, 37, "v1beta1"),
+    (Gvr::POD_CERTIFICATE_REQUESTS, 37, "v1beta1"),
+    (Gvr::STORAGE_MIGRATIONS, 37, "v1beta1"),
+    (Gvr::DEVICE_TAINT_RULES, 37, "v1beta2"),
+];
 
 /// A version of Kubernetes with the values of its gates. The default is the newest version with its default gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

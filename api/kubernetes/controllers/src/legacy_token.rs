@@ -7,18 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::{Object, core};
-use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta, timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::view::{Seconds, rfc3339, seconds, since_epoch};
+use crate::view::{Seconds, now_seconds, rfc3339, seconds, since_epoch};
 
 /// Key of the ConfigMap with the date since which uses are recorded. It is the only key of the controller.
 const TRACKING: &str = "kube-system/kube-apiserver-legacy-service-account-token-tracking";
@@ -73,15 +71,12 @@ fn mentions(value: &Value, name: &str) -> bool {
 pub(crate) struct LegacyTokenCleaner {
     context: Arc<ControllerContext>,
     queue: WorkQueue,
-    period: Duration,
 }
 
 impl LegacyTokenCleaner {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<LegacyTokenCleaner> {
-        let queue = WorkQueue::new(Duration::ZERO);
-        let period = config.legacy_token_clean_up_period;
-        let this = Arc::new(LegacyTokenCleaner { context: context.clone(), queue, period });
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<LegacyTokenCleaner> {
+        let this = Arc::new(LegacyTokenCleaner { context: context.clone(), queue: WorkQueue::new(Duration::ZERO) });
         this.on_change(&context.config_maps, |this, delta| {
             let meta = &delta.latest().metadata;
             let tracking = ObjectKey::parse(TRACKING);
@@ -98,7 +93,7 @@ impl LegacyTokenCleaner {
         let annotation = |part: &str| secret.annotations.get(&format!("kubernetes.io/service-account.{part}"));
         let Some(name) = annotation("name").filter(|name| !name.is_empty()) else { return Ok(false) };
         let account =
-            control::get_live::<core::ServiceAccount>(client, &Gvr::SERVICE_ACCOUNTS, &secret.namespace, name).await?;
+            self.context.api(&Gvr::SERVICE_ACCOUNTS).get_live::<core::ServiceAccount>(&secret.namespace, name).await?;
         let account = account.unwrap_or_default();
         let is_same = annotation("uid").is_none_or(|uid| uid.is_empty() || account.metadata().uid() == uid);
         if !is_same || !mentions(account.secrets().json(), &secret.name) {
@@ -121,26 +116,23 @@ impl LegacyTokenCleaner {
             return control::ignore_gone(client.delete(&Gvr::SECRETS, &secret.namespace, &secret.name, &options).await);
         }
         metadata.labels_mut().insert(INVALID_SINCE, rfc3339(now).split('T').next());
-        control::patch(client, &Gvr::SECRETS, secret, &json!({"metadata": metadata})).await
+        self.context.api(&Gvr::SECRETS).patch(secret, &json!({"metadata": metadata})).await
     }
 }
 
+queued!(LegacyTokenCleaner, "legacy token cleaner");
+
 impl Controller for LegacyTokenCleaner {
-    const NAME: &'static str = "legacy token cleaner";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let Some(tracking) = control::get_live::<core::ConfigMap>(client, &Gvr::CONFIG_MAPS, namespace, name).await?
+        let Some(tracking) = self.context.api(&Gvr::CONFIG_MAPS).get_live::<core::ConfigMap>(namespace, name).await?
         else {
             return Ok(None);
         };
-        let now = since_epoch(clock::now());
-        let cutoff = now.saturating_sub(i64::try_from(self.period.as_secs()).unwrap_or(i64::MAX));
+        let now = now_seconds();
+        let period = self.context.config.legacy_token_clean_up_period;
+        let cutoff = now.saturating_sub(i64::try_from(period.as_secs()).unwrap_or(i64::MAX));
         let next = Some(Duration::from_secs(DAY.unsigned_abs()));
         if tracking.data().get("since").and_then(end_of_day).is_none_or(|since| since > cutoff) {
             return Ok(next);

@@ -27,7 +27,6 @@ mod expectation;
 mod features;
 mod garbage_collector;
 mod job;
-mod kinds;
 mod legacy_token;
 mod lifecycle;
 mod manager;

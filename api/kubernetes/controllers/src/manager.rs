@@ -17,7 +17,7 @@ use crate::certificates::{CertificateDuties, Certificates, PodRequestCleaner, Tr
 use crate::cluster_role::RoleAggregation;
 use crate::config::Config;
 use crate::context::ControllerContext;
-use crate::controller::{Controller, spawn_supervised, start};
+use crate::controller::{Queued, spawn_supervised, start};
 use crate::credentials::{Credentials, RecentObjects};
 use crate::cronjob::CronJobs;
 use crate::daemonset::DaemonSets;
@@ -64,12 +64,12 @@ pub fn metrics() -> String {
 /// Creates the controllers of workloads.
 fn workloads(startup: &mut Startup<'_>) {
     let shared = startup.shared.clone();
-    let config = startup.config.clone();
-    startup
-        .add("replicaset-controller", reads!(shared: pods replica_sets), |context| ReplicaSets::new(context, &config));
-    startup.add("replicationcontroller-controller", reads!(shared: pods replication_controllers), |context| {
-        ReplicaSets::replication_controllers(context, &config)
-    });
+    startup.add("replicaset-controller", reads!(shared: pods replica_sets), ReplicaSets::new);
+    startup.add(
+        "replicationcontroller-controller",
+        reads!(shared: pods replication_controllers),
+        ReplicaSets::replication_controllers,
+    );
     startup.add("deployment-controller", reads!(shared: pods replica_sets deployments), Deployments::new);
     startup.add(
         "statefulset-controller",
@@ -77,7 +77,7 @@ fn workloads(startup: &mut Startup<'_>) {
         StatefulSets::new,
     );
     startup.add("cronjob-controller", reads!(shared: jobs cron_jobs), CronJobs::new);
-    startup.add("job-controller", reads!(shared: pods jobs), |context| Jobs::new(context, &config));
+    startup.add("job-controller", reads!(shared: pods jobs), Jobs::new);
     startup.add("ttl-after-finished-controller", reads!(shared: jobs), FinishedJobs::new);
     startup.add("daemonset-controller", reads!(shared: pods nodes revisions daemon_sets), DaemonSets::new);
     startup.add(
@@ -85,10 +85,8 @@ fn workloads(startup: &mut Startup<'_>) {
         reads!(shared: pods disruption_budgets deployments replica_sets replication_controllers stateful_sets),
         Disruptions::new,
     );
-    startup.add("disruption-controller", reads!(shared: pods), |context| StaleDisruptions::new(context, &config));
-    startup.add("horizontal-pod-autoscaler-controller", reads!(shared: pods), |context| {
-        Autoscalers::new(context, &config)
-    });
+    startup.add("disruption-controller", reads!(shared: pods), StaleDisruptions::new);
+    startup.add("horizontal-pod-autoscaler-controller", reads!(shared: pods), Autoscalers::new);
     if shared.features.dynamic_resources {
         startup.add("resourceclaim-controller", reads!(shared: pods), ResourceClaims::new);
     }
@@ -99,7 +97,7 @@ fn workloads(startup: &mut Startup<'_>) {
         startup.add("device-taint-eviction-controller", reads!(shared: pods), DeviceTaintEviction::new);
     }
     if let Some(context) = startup.context("resourcequota-controller") {
-        let quotas = ResourceQuotas::new(&context, &config);
+        let quotas = ResourceQuotas::new(&context);
         let workers = startup.workers("resourcequota-controller", WORKERS);
         startup.add_tasks(Vec::new(), move |tasks, shutdown| quotas.start(workers, tasks, shutdown));
     }
@@ -108,12 +106,13 @@ fn workloads(startup: &mut Startup<'_>) {
 /// Creates the controllers of namespaces, access and certificates.
 fn access(startup: &mut Startup<'_>) -> Result<(), Error> {
     let shared = startup.shared.clone();
-    let config = startup.config.clone();
     startup.add("serviceaccount-controller", reads!(shared: namespaces service_accounts), DefaultAccounts::new);
-    if !config.root_ca_pem.is_empty() {
-        startup.add("root-ca-certificate-publisher-controller", reads!(shared: namespaces config_maps), |context| {
-            RootCaPublisher::new(context, &config.root_ca_pem)
-        });
+    if !shared.config.root_ca_pem.is_empty() {
+        startup.add(
+            "root-ca-certificate-publisher-controller",
+            reads!(shared: namespaces config_maps),
+            RootCaPublisher::new,
+        );
     }
     // A definition that cannot be decoded is missing in discovery, and its objects would stay behind.
     startup.add("namespace-controller", reads!(shared: namespaces definitions), Namespaces::new);
@@ -124,18 +123,16 @@ fn access(startup: &mut Startup<'_>) -> Result<(), Error> {
         startup.add(name, reads!(shared: config_maps), |context| BootstrapTokens::new(context, duty));
     }
     if let Some(context) = startup.context("serviceaccount-token-controller") {
-        let tokens = ServiceAccountTokens::new(&context, &config)?;
+        let tokens = ServiceAccountTokens::new(&context)?;
         startup.add_workers("serviceaccount-token-controller", reads!(shared: service_accounts), tokens);
     }
-    startup.add("legacy-serviceaccount-token-cleaner-controller", reads!(shared: config_maps), |context| {
-        LegacyTokenCleaner::new(context, &config)
-    });
+    startup.add("legacy-serviceaccount-token-cleaner-controller", reads!(shared: config_maps), LegacyTokenCleaner::new);
     let [approver, signer, cleaner] = ["approving", "signing", "cleaner"]
         .map(|duty| startup.context(&format!("certificatesigningrequest-{duty}-controller")));
     let duties = CertificateDuties { approves: approver.is_some(), signs: signer.is_some(), cleans: cleaner.is_some() };
     // The three have the same service account.
     if let Some(context) = approver.or(signer).or(cleaner) {
-        let certificates = Certificates::new(&context, &config, duties)?;
+        let certificates = Certificates::new(&context, duties)?;
         startup.add_workers("certificatesigningrequest-signing-controller", reads!(shared: namespaces), certificates);
     }
     Ok(())
@@ -144,21 +141,18 @@ fn access(startup: &mut Startup<'_>) -> Result<(), Error> {
 /// Creates the controllers of Services and addresses.
 fn network(startup: &mut Startup<'_>) -> Result<(), Error> {
     let shared = startup.shared.clone();
-    let config = startup.config.clone();
     // One controller writes both resources, because the selection of pods takes most of its time.
     let [slices, endpoints] = ["endpointslice-controller", "endpoints-controller"]
         .map(|name| startup.context(name).map(|context| context.client.clone()));
     if slices.is_some() || endpoints.is_some() {
         let name = if slices.is_some() { "endpointslice-controller" } else { "endpoints-controller" };
-        let writer = EndpointWriter::new(&shared, &config, slices, endpoints);
+        let writer = EndpointWriter::new(&shared, slices, endpoints);
         startup.add_workers(name, reads!(shared: pods nodes services endpoints slices), writer);
     }
-    startup.add("endpointslice-mirroring-controller", reads!(shared: services endpoints slices), |context| {
-        EndpointMirror::new(context, &config)
-    });
+    startup.add("endpointslice-mirroring-controller", reads!(shared: services endpoints slices), EndpointMirror::new);
     startup.add("service-cidr-controller", Vec::new(), ServiceCidrs::new);
     if let Some(context) = startup.context("node-ipam-controller")
-        && let Some(ipam) = NodeIpam::new(&context, &config)?
+        && let Some(ipam) = NodeIpam::new(&context)?
     {
         startup.add_workers("node-ipam-controller", reads!(shared: nodes), ipam);
     }
@@ -167,16 +161,13 @@ fn network(startup: &mut Startup<'_>) -> Result<(), Error> {
 
 /// Creates the controllers of trust bundles, pod certificates and storage migrations.
 fn gated(startup: &mut Startup<'_>) {
-    let config = startup.config.clone();
+    let config = startup.shared.config.clone();
     if config.cluster_trust_bundle && !config.root_ca_pem.is_empty() {
-        startup.add("kube-apiserver-serving-clustertrustbundle-publisher-controller", Vec::new(), |context| {
-            TrustBundlePublisher::new(context, &config.root_ca_pem)
-        });
+        let name = "kube-apiserver-serving-clustertrustbundle-publisher-controller";
+        startup.add(name, Vec::new(), TrustBundlePublisher::new);
     }
     if config.pod_certificate_request {
-        startup.add("podcertificaterequest-cleaner-controller", Vec::new(), |context| {
-            PodRequestCleaner::new(context, config.pod_certificate_request_lifetime)
-        });
+        startup.add("podcertificaterequest-cleaner-controller", Vec::new(), PodRequestCleaner::new);
     }
     if config.storage_version_migrator {
         startup.add(MIGRATOR, Vec::new(), StorageMigrator::new);
@@ -201,8 +192,8 @@ impl Controllers {
         features: Features,
     ) -> Result<Controllers, Error> {
         features.restrict(&mut config);
-        let context = Arc::new(ControllerContext::new(connect(""), features));
-        let mut startup = Startup { shared: context.clone(), config: Arc::new(config), connect, waiting: Vec::new() };
+        let context = Arc::new(ControllerContext::new(connect(""), config, features));
+        let mut startup = Startup { shared: context.clone(), connect, waiting: Vec::new() };
         workloads(&mut startup);
         storage::add_controllers(&mut startup);
         access(&mut startup)?;

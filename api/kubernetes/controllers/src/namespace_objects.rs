@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use crate::context::{ControllerContext, join};
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::digest;
 
@@ -49,13 +49,9 @@ impl DefaultAccounts {
     }
 }
 
+queued!(DefaultAccounts, "service account");
+
 impl Controller for DefaultAccounts {
-    const NAME: &'static str = "service account";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if !is_alive(&self.context, key) || self.context.service_accounts.get(&join(key, DEFAULT_ACCOUNT)).is_some() {
             return Ok(None);
@@ -75,9 +71,8 @@ pub(crate) struct RootCaPublisher {
 
 impl RootCaPublisher {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, root_ca_pem: &str) -> Arc<RootCaPublisher> {
-        let mut data = StringMap::new();
-        data.insert("ca.crt".to_string(), root_ca_pem.to_string());
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<RootCaPublisher> {
+        let data = StringMap::from([("ca.crt".to_string(), context.config.root_ca_pem.clone())]);
         let queue = WorkQueue::new(Duration::ZERO);
         let this = Arc::new(RootCaPublisher { context: context.clone(), queue, digest: digest(&data), data });
         this.on_change(&context.namespaces, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
@@ -91,13 +86,9 @@ impl RootCaPublisher {
     }
 }
 
+queued!(RootCaPublisher, "root CA publisher");
+
 impl Controller for RootCaPublisher {
-    const NAME: &'static str = "root CA publisher";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let found = self.context.config_maps.get(&join(key, ROOT_CA));
         if !is_alive(&self.context, key) || found.as_ref().is_some_and(|found| found.digest == self.digest) {

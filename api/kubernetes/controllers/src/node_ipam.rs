@@ -11,10 +11,8 @@ use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde_json::json;
 
-use crate::config::Config;
 use crate::context::ControllerContext;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 
@@ -163,7 +161,8 @@ impl NodeIpam {
     ///
     /// # Errors
     /// Returns an error if an address range is invalid.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Result<Option<Arc<NodeIpam>>, Error> {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Result<Option<Arc<NodeIpam>>, Error> {
+        let config = &context.config;
         if !config.allocate_node_cidrs {
             return Ok(None);
         }
@@ -195,13 +194,9 @@ impl NodeIpam {
     }
 }
 
+queued!(NodeIpam, "node IPAM");
+
 impl Controller for NodeIpam {
-    const NAME: &'static str = "node IPAM";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(node) = self.context.nodes.get(key) else { return Ok(None) };
         if !node.spec.pod_cidrs.is_empty() || node.metadata.is_terminating() {
@@ -214,7 +209,7 @@ impl Controller for NodeIpam {
             return Ok(Some(RETRY));
         };
         let patch = json!({"metadata": {"uid": meta.uid}, "spec": {"podCIDR": cidrs.first(), "podCIDRs": cidrs}});
-        match control::patch(&self.context.client, &Gvr::NODES, meta, &patch).await {
+        match self.context.api(&Gvr::NODES).patch(meta, &patch).await {
             Err(error) if error.is_not_found() => {
                 self.ranges.lock().release(key);
                 Ok(None)

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use kelson_common::sort;
 use kelson_wire::kube::meta::StringMap;
-use kelson_wire::kube::{Client, Gvr, Keyed, LabelSelector, ObjectMeta};
+use kelson_wire::kube::{ApiError, Gvr, Keyed, LabelSelector, ObjectMeta};
+use serde_json::json;
 
 use crate::context::ControllerContext;
-use crate::control;
+use crate::control::{self, ResourceClient};
 use crate::dependents::Candidates;
 use crate::error::Error;
 use crate::view::{ControllerRevision, Pod, ReplicaSet};
@@ -15,7 +16,9 @@ use crate::view::{ControllerRevision, Pod, ReplicaSet};
 /// Object that a controller can own.
 pub(crate) trait Claimable: Keyed {
     /// Returns the labels.
-    fn labels(&self) -> &StringMap;
+    fn labels(&self) -> &StringMap {
+        &self.meta().labels
+    }
 }
 
 impl Claimable for Pod {
@@ -24,17 +27,9 @@ impl Claimable for Pod {
     }
 }
 
-impl Claimable for ReplicaSet {
-    fn labels(&self) -> &StringMap {
-        &self.metadata.labels
-    }
-}
+impl Claimable for ReplicaSet {}
 
-impl Claimable for ControllerRevision {
-    fn labels(&self) -> &StringMap {
-        &self.metadata.labels
-    }
-}
+impl Claimable for ControllerRevision {}
 
 /// Objects by what happens to their owner reference.
 pub(crate) struct OwnershipChanges<T> {
@@ -43,12 +38,11 @@ pub(crate) struct OwnershipChanges<T> {
     pub adopted: Vec<Arc<T>>,
 }
 
-/// Compares the owned objects and the objects without a controller (`orphans`) with the selector.
+/// Compares the owned objects and the objects without a controller with the selector.
 pub(crate) fn compare<T: Claimable>(
     owner: &ObjectMeta,
     selector: &LabelSelector,
-    owned: Vec<Arc<T>>,
-    orphans: Vec<Arc<T>>,
+    Candidates { owned, orphans }: Candidates<T>,
 ) -> OwnershipChanges<T> {
     let (kept, mut released): (Vec<_>, Vec<_>) =
         owned.into_iter().partition(|object| selector.matches(object.labels()));
@@ -65,20 +59,25 @@ pub(crate) fn compare<T: Claimable>(
 
 /// Writes the changed owner references. Returns the objects that are owned afterwards.
 pub(crate) async fn apply<T: Claimable>(
-    client: &Client,
-    gvr: &Gvr,
+    objects: ResourceClient<'_>,
     owner_gvr: &Gvr,
     owner: &ObjectMeta,
     claims: OwnershipChanges<T>,
 ) -> Result<Vec<Arc<T>>, Error> {
     let OwnershipChanges { mut kept, released, adopted } = claims;
     for object in &released {
-        control::release(client, gvr, object.meta(), &owner.uid).await?;
+        let metadata = json!({"uid": object.meta().uid, "ownerReferences": [{"$patch": "delete", "uid": owner.uid}]});
+        match objects.patch_metadata(object.meta(), metadata).await {
+            // The reference does not exist any more.
+            Err(Error::Api(ApiError::Status { code: 422, .. })) => {}
+            released => released?,
+        }
     }
     if !adopted.is_empty() {
-        control::confirm_adopter(client, owner_gvr, owner).await?;
+        ResourceClient::new(objects.client, owner_gvr).confirm_adopter(owner).await?;
         for object in adopted {
-            control::adopt(client, gvr, object.meta(), owner_gvr, owner).await?;
+            let owners = [control::controller_ref(owner_gvr, owner)];
+            objects.patch_metadata(object.meta(), json!({"uid": object.meta().uid, "ownerReferences": owners})).await?;
             kept.push(object);
         }
     }
@@ -93,9 +92,8 @@ pub(crate) async fn revisions(
     owner: &ObjectMeta,
     selector: &LabelSelector,
 ) -> Result<Vec<Arc<ControllerRevision>>, Error> {
-    let Candidates { owned, orphans } = context.revisions_by_owner.candidates(owner);
-    let claims = compare(owner, selector, owned, orphans);
-    let mut revisions = apply(&context.client, &Gvr::CONTROLLER_REVISIONS, owner_gvr, owner, claims).await?;
+    let claims = compare(owner, selector, context.revisions_by_owner.candidates(owner));
+    let mut revisions = apply(context.api(&Gvr::CONTROLLER_REVISIONS), owner_gvr, owner, claims).await?;
     sort::by(&mut revisions, |one, other| {
         let first = (one.revision, &one.metadata.creation_timestamp, &one.metadata.name);
         let second = (other.revision, &other.metadata.creation_timestamp, &other.metadata.name);
@@ -127,12 +125,12 @@ mod tests {
         terminating.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
         let orphans = vec![pod("orphan", "web"), pod("stranger", "db"), Arc::new(terminating)];
         let mut owner = ObjectMeta::default();
-        let claims = compare(&owner, &selector, owned.clone(), orphans.clone());
+        let claims = compare(&owner, &selector, Candidates { owned: owned.clone(), orphans: orphans.clone() });
         assert_eq!(names(&claims.kept), ["kept"]);
         assert_eq!(names(&claims.released), ["relabelled"]);
         assert_eq!(names(&claims.adopted), ["orphan"]);
         owner.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-        let claims = compare(&owner, &selector, owned, orphans);
+        let claims = compare(&owner, &selector, Candidates { owned, orphans });
         assert_eq!((claims.released.len(), claims.adopted.len()), (0, 0));
     }
 }

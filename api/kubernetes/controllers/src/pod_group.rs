@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::kube::Gvr;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams};
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::{PartialObject, Pod};
 
@@ -33,7 +33,7 @@ impl PodGroupProtection {
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<PodGroupProtection> {
         let this = Arc::new(PodGroupProtection {
             context: context.clone(),
-            groups: context.watch(Gvr::POD_GROUPS, ListParams::default()),
+            groups: context.watch(Gvr::POD_GROUPS),
             active_pods: context.pods.index(kept_group),
             queue: WorkQueue::new(Duration::ZERO),
         });
@@ -49,19 +49,14 @@ impl PodGroupProtection {
     }
 }
 
+queued!(PodGroupProtection, "pod group protection");
+
 impl Controller for PodGroupProtection {
-    const NAME: &'static str = "pod group protection";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(group) = self.groups.get(key) else { return Ok(None) };
         let meta = &group.metadata;
-        let is_protected = meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
-        if meta.is_terminating() && is_protected && self.active_pods.count(key) == 0 {
-            control::remove_finalizer(&self.context.client, &Gvr::POD_GROUPS, meta, FINALIZER).await?;
+        if meta.is_terminating() && control::has_finalizer(meta, FINALIZER) && self.active_pods.count(key) == 0 {
+            self.context.api(&Gvr::POD_GROUPS).remove_finalizer(meta, FINALIZER).await?;
         }
         Ok(None)
     }

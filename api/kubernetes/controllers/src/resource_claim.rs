@@ -8,14 +8,14 @@ use kelson_objects::resource::ResourceClaimTemplate;
 use kelson_objects::{Object, core};
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, PatchKind};
+use kelson_wire::kube::{Gvr, ObjectMeta};
 use rustc_hash::FxHashSet;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::context::{ControllerContext, join};
+use crate::context::{ControllerContext, controller_key, join};
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Consumer, Pod, ResourceClaim};
@@ -57,7 +57,7 @@ fn plan(claim: &ResourceClaim, is_alive: impl Fn(&str, &str) -> bool) -> Step {
         return Step::Keep;
     }
     let meta = &claim.metadata;
-    let is_protected = meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
+    let is_protected = control::has_finalizer(meta, FINALIZER);
     // The scheduler adds the finalizer just before the allocation, so one without the other is no leftover.
     if is_protected && meta.is_terminating() {
         return if claim.status.allocation.is_some() { Step::Release(Vec::new()) } else { Step::RemoveFinalizer };
@@ -132,7 +132,7 @@ pub(crate) struct ResourceClaims {
 impl ResourceClaims {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<ResourceClaims> {
-        let claims = context.watch::<ResourceClaim>(Gvr::RESOURCE_CLAIMS, ListParams::default());
+        let claims = context.watch::<ResourceClaim>(Gvr::RESOURCE_CLAIMS);
         let this = Arc::new(ResourceClaims {
             context: context.clone(),
             by_owner: claims.index(|claim| claim.metadata.controller().map(|owner| Arc::from(owner.uid.as_str()))),
@@ -163,14 +163,11 @@ impl ResourceClaims {
         });
         this.on_change(&this.claims, |this, delta| {
             let meta = &delta.latest().metadata;
-            match &delta.new {
-                Some(_) => this.queue.add(claim_key(meta)),
-                None => {
-                    // A deleted claim of a running pod is created again.
-                    if let Some(owner) = meta.controller().filter(|owner| owner.kind == "Pod") {
-                        this.queue.add(join(&meta.namespace, &owner.name));
-                    }
-                }
+            if delta.new.is_some() {
+                this.queue.add(claim_key(meta));
+            } else if let Some(pod) = controller_key(meta, Gvr::PODS.kind) {
+                // A deleted claim of a running pod is created again.
+                this.queue.add(pod);
             }
         });
         this
@@ -188,9 +185,7 @@ impl ResourceClaims {
         let mut ended = FxHashSet::default();
         for (name, uid) in pods {
             let pod = match self.context.pods.get(&join(namespace, name)).filter(|pod| *pod.metadata.uid == *uid) {
-                None => {
-                    control::get_live::<Pod>(&self.context.client, &Gvr::PODS, namespace, name).await?.map(Arc::new)
-                }
+                None => self.context.api(&Gvr::PODS).get_live::<Pod>(namespace, name).await?.map(Arc::new),
                 cached => cached,
             };
             if pod.is_none_or(|pod| *pod.metadata.uid != *uid || is_done(&pod)) {
@@ -202,9 +197,8 @@ impl ResourceClaims {
 
     /// Creates the claims of a pod that do not exist yet, and writes their names to its status.
     async fn sync_pod(&self, pod: &Pod) -> Result<(), Error> {
-        let client = &self.context.client;
         let meta = &pod.metadata;
-        let full = control::get_live::<core::Pod>(client, &Gvr::PODS, &meta.namespace, &meta.name).await?;
+        let full = self.context.api(&Gvr::PODS).get_live::<core::Pod>(&meta.namespace, &meta.name).await?;
         let Some(full) = full else { return Ok(()) };
         let mut statuses = full.status().resource_claim_statuses().clone();
         let mut is_new = false;
@@ -214,28 +208,21 @@ impl ResourceClaims {
             if let Some(status) = statuses.iter().find(|status| status.name() == name) {
                 // An entry without a name says that the pod needs no claim.
                 let Some(claim) = status.resource_claim_name() else { continue };
-                if control::get_live::<IgnoredAny>(client, &Gvr::RESOURCE_CLAIMS, &meta.namespace, claim)
-                    .await?
-                    .is_some()
-                {
+                let claims = self.context.api(&Gvr::RESOURCE_CLAIMS);
+                if claims.get_live::<IgnoredAny>(&meta.namespace, claim).await?.is_some() {
                     continue;
                 }
             }
-            let claim = match self.create_claim(meta, name, template).await {
-                Ok(claim) => claim,
-                Err(error) => {
-                    let message = format!("PodResourceClaim {name}: {error}");
-                    self.events.warning(&Gvr::PODS, meta, "FailedResourceClaimCreation", &message);
-                    return Err(error);
-                }
-            };
+            let claim = self.create_claim(meta, name, template).await.inspect_err(|error| {
+                let message = format!("PodResourceClaim {name}: {error}");
+                self.events.warning(&Gvr::PODS, meta, "FailedResourceClaimCreation", &message);
+            })?;
             statuses.retain(|status| status.name() != name);
             statuses.push(json!({"name": name, "resourceClaimName": claim}));
             is_new = true;
         }
         if is_new {
-            let patch = json!({"metadata": {"uid": meta.uid}, "status": {"resourceClaimStatuses": statuses}});
-            control::patch_status(client, &Gvr::PODS, meta, &patch).await?;
+            self.context.api(&Gvr::PODS).set_status(meta, json!({"resourceClaimStatuses": statuses})).await?;
         }
         Ok(())
     }
@@ -259,7 +246,6 @@ impl ResourceClaims {
     }
 
     async fn sync_claim(&self, claim: &ResourceClaim) -> Result<(), Error> {
-        let client = &self.context.client;
         let meta = &claim.metadata;
         let ended = self.ended_pods(claim).await?;
         match plan(claim, |_, uid| !ended.contains(uid)) {
@@ -267,25 +253,22 @@ impl ResourceClaims {
                 Some(consumers) => self.set_consumers(claim, consumers).await,
                 None => Ok(()),
             },
-            Step::Delete => control::delete(client, &Gvr::RESOURCE_CLAIMS, meta).await,
-            Step::RemoveFinalizer => control::remove_finalizer(client, &Gvr::RESOURCE_CLAIMS, meta, FINALIZER).await,
+            Step::Delete => self.context.api(&Gvr::RESOURCE_CLAIMS).delete(meta).await,
+            Step::RemoveFinalizer => self.context.api(&Gvr::RESOURCE_CLAIMS).remove_finalizer(meta, FINALIZER).await,
             Step::Release(left) => self.set_consumers(claim, left).await,
         }
     }
 
     /// Writes the consumers of a claim. Without any, the devices that the scheduler has allocated are free for others.
     async fn set_consumers(&self, claim: &ResourceClaim, consumers: Vec<Consumer>) -> Result<(), Error> {
-        let client = &self.context.client;
         let meta = &claim.metadata;
-        let frees = consumers.is_empty() && meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
+        let frees = consumers.is_empty() && control::has_finalizer(meta, FINALIZER);
         let status =
             if frees { json!({"reservedFor": null, "allocation": null}) } else { json!({"reservedFor": consumers}) };
         let patch = json!({"metadata": control::guard(meta), "status": status});
-        let written: ResourceClaim = client
-            .patch(&Gvr::RESOURCE_CLAIMS, &meta.namespace, &meta.name, "status", PatchKind::Merge, &patch)
-            .await?;
+        let written: ResourceClaim = self.context.api(&Gvr::RESOURCE_CLAIMS).patch_part(meta, "status", &patch).await?;
         if frees {
-            control::remove_finalizer(client, &Gvr::RESOURCE_CLAIMS, &written.metadata, FINALIZER).await?;
+            self.context.api(&Gvr::RESOURCE_CLAIMS).remove_finalizer(&written.metadata, FINALIZER).await?;
         }
         Ok(())
     }
@@ -300,13 +283,9 @@ fn claim_key(meta: &ObjectMeta) -> Key {
     format!("{CLAIM_KEY}{}", meta.key()).into()
 }
 
+queued!(ResourceClaims, "resource claim");
+
 impl Controller for ResourceClaims {
-    const NAME: &'static str = "resource claim";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if let Some(name) = key.strip_prefix(CLAIM_KEY) {
             if let Some(claim) = self.claims.get(name) {

@@ -16,10 +16,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
 use crate::context::{ByNamespace, ControllerContext};
-use crate::control;
-use crate::controller::{self, Controller, spawn_supervised};
+use crate::controller::{self, Controller, Queued, queued, spawn_supervised};
 use crate::discovery::ApiResources;
 use crate::error::Error;
 use crate::periodic;
@@ -127,20 +125,17 @@ pub(crate) struct ResourceQuotas {
     quotas: Arc<Informer<ResourceQuota>>,
     by_namespace: ByNamespace<ResourceQuota>,
     queue: WorkQueue,
-    /// Time between two counts without changes. Zero for none.
-    resync: Duration,
 }
 
 impl ResourceQuotas {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<ResourceQuotas> {
-        let quotas = context.watch::<ResourceQuota>(Gvr::RESOURCE_QUOTAS, ListParams::default());
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<ResourceQuotas> {
+        let quotas = context.watch::<ResourceQuota>(Gvr::RESOURCE_QUOTAS);
         let this = Arc::new(ResourceQuotas {
             context: context.clone(),
             by_namespace: quotas.index(|quota| Some(quota.metadata.namespace.clone())),
             quotas,
             queue: WorkQueue::new(INTERVAL),
-            resync: config.resource_quota_sync_period,
         });
         this.on_change(&this.quotas, |this, delta| {
             let spec = |quota: &Arc<ResourceQuota>| quota.spec.clone();
@@ -183,7 +178,7 @@ impl ResourceQuotas {
             let mut changes = changes.clone();
             async move {
                 while changes.changed().await.is_ok() {
-                    this.quotas.all().iter().for_each(|quota| this.queue.add(quota.metadata.key().into()));
+                    this.queue_each(this.quotas.all());
                 }
             }
         });
@@ -191,25 +186,19 @@ impl ResourceQuotas {
 
     /// Queues the quotas of a namespace that count a resource.
     fn recount(&self, gvr: &Gvr, namespace: &str) {
-        for quota in self.by_namespace.get(namespace).iter().filter(|quota| quota.counts(gvr)) {
-            self.queue.add(quota.metadata.key().into());
-        }
+        self.queue_each(self.by_namespace.get(namespace).into_iter().filter(|quota| quota.counts(gvr)));
     }
 }
 
+queued!(ResourceQuotas, "resource quota");
+
 impl Controller for ResourceQuotas {
-    const NAME: &'static str = "resource quota";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(known) = self.quotas.get(key) else { return Ok(None) };
         let served = self.context.discovery.cached().await;
         let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let quota = control::get_live::<core::ResourceQuota>(client, &Gvr::RESOURCE_QUOTAS, namespace, name).await?;
+        let quota = self.context.api(&Gvr::RESOURCE_QUOTAS).get_live::<core::ResourceQuota>(namespace, name).await?;
         let Some(quota) = quota else { return Ok(None) };
         clock::sleep_until(Self::NAME, clock::Instant::now() + SETTLE).await;
         let listable = served.iter().filter(|resource| resource.gvr.namespaced && resource.can(&["list"]));
@@ -233,11 +222,11 @@ impl Controller for ResourceQuotas {
             let patch = json!({
                 "metadata": {"uid": metadata.uid(), "resourceVersion": metadata.resource_version()}, "status": status,
             });
-            control::patch_status(client, &Gvr::RESOURCE_QUOTAS, &known.metadata, &patch).await?;
+            self.context.api(&Gvr::RESOURCE_QUOTAS).patch_status(&known.metadata, &patch).await?;
         }
-        failure.map_or(Ok(Some(self.resync).filter(|period| !period.is_zero()).map(periodic::delay)), |error| {
-            Err(error.into())
-        })
+        // Zero turns the counts without a change off.
+        let resync = Some(self.context.config.resource_quota_sync_period).filter(|period| !period.is_zero());
+        failure.map_or(Ok(resync.map(periodic::delay)), |error| Err(error.into()))
     }
 }
 

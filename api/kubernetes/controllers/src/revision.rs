@@ -4,7 +4,7 @@ use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::control;
+use crate::control::{self, ResourceClient};
 use crate::error::Error;
 use crate::view::{ControllerRevision, Template};
 
@@ -24,27 +24,17 @@ pub(crate) struct NewRevision<'a> {
 /// Creates a revision. Returns whether it exists afterwards. If its name is used for another template, the collision
 /// is counted in the status of the owner, so that the next run uses another name.
 pub(crate) async fn create(
-    client: &Client,
-    gvr: &Gvr,
+    owners: ResourceClient<'_>,
     owner: &ObjectMeta,
     new: NewRevision<'_>,
 ) -> Result<bool, Error> {
+    let ResourceClient { client, gvr } = owners;
     let mut labels = new.template.pod().metadata().labels().clone();
     let (label, hash) = new.hash_label;
     labels.insert(label, hash);
-    let body = json!({
-        "apiVersion": Gvr::CONTROLLER_REVISIONS.api_version(),
-        "kind": Gvr::CONTROLLER_REVISIONS.kind,
-        "metadata": {
-            "name": new.name,
-            "namespace": owner.namespace,
-            "labels": labels,
-            "annotations": owner.annotations,
-            "ownerReferences": [control::controller_ref(gvr, owner)],
-        },
-        "data": new.template.restoring_patch(new.minor),
-        "revision": new.number,
-    });
+    let metadata = json!({"name": new.name, "labels": labels, "annotations": owner.annotations});
+    let body = json!({"metadata": metadata, "data": new.template.restoring_patch(new.minor), "revision": new.number});
+    let body = control::dependent(&Gvr::CONTROLLER_REVISIONS, gvr, owner, body);
     match client.create::<IgnoredAny>(&Gvr::CONTROLLER_REVISIONS, &owner.namespace, &body).await {
         Ok(_) => return Ok(true),
         Err(error) if error.is_already_exists() => {}
@@ -55,16 +45,13 @@ pub(crate) async fn create(
     if found.template() == new.template.canonical() {
         return Ok(true);
     }
-    let collisions = new.collisions.unwrap_or(0) + 1;
-    let patch = json!({"metadata": {"uid": owner.uid}, "status": {"collisionCount": collisions}});
-    control::patch_status(client, gvr, owner, &patch).await?;
+    owners.set_status(owner, json!({"collisionCount": new.collisions.unwrap_or(0) + 1})).await?;
     Ok(false)
 }
 
 /// Returns what an owner would be with the template of a revision, to which the API server adds today's defaults.
 pub(crate) async fn dry_run_rollback<T: Keyed>(
-    client: &Client,
-    gvr: &Gvr,
+    ResourceClient { client, gvr }: ResourceClient<'_>,
     owner: &T,
     revision: &ControllerRevision,
 ) -> Result<Option<T>, Error> {
@@ -79,5 +66,5 @@ pub(crate) async fn dry_run_rollback<T: Keyed>(
 /// Gives a revision another number.
 pub(crate) async fn renumber(client: &Client, revision: &ObjectMeta, number: i64) -> Result<(), Error> {
     let patch = json!({"metadata": control::guard(revision), "revision": number});
-    control::patch(client, &Gvr::CONTROLLER_REVISIONS, revision, &patch).await
+    ResourceClient::new(client, &Gvr::CONTROLLER_REVISIONS).patch(revision, &patch).await
 }

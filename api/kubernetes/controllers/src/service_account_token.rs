@@ -13,14 +13,12 @@ use kelson_objects::core::ServiceAccount;
 use kelson_wire::keyed;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta};
+use kelson_wire::kube::{Gvr, ObjectKey, ObjectMeta};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::config::Config;
 use crate::context::{ControllerContext, join};
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::signing_key::SigningKey;
 use crate::view::{DataObject, PartialObject, digest};
@@ -112,9 +110,9 @@ impl ServiceAccountTokens {
     ///
     /// # Errors
     /// Returns an error if the configured key is invalid.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Result<Arc<ServiceAccountTokens>, Error> {
-        let params = ListParams { field_selector: TYPE.into(), ..ListParams::default() };
-        let secrets = context.watch::<TokenSecret>(Gvr::SECRETS, params);
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Result<Arc<ServiceAccountTokens>, Error> {
+        let config = &context.config;
+        let secrets = context.watch_selected::<TokenSecret>(Gvr::SECRETS, TYPE);
         let by_account = secrets.index(|secret| Some(join(&secret.metadata.namespace, secret.account())));
         let this = Arc::new(ServiceAccountTokens {
             context: context.clone(),
@@ -135,9 +133,7 @@ impl ServiceAccountTokens {
             if delta.old.is_some() && delta.new.is_some() {
                 return;
             }
-            for secret in this.by_account.get(&*delta.latest().metadata.key()) {
-                this.queue.add(secret.metadata.key().into());
-            }
+            this.queue_each(this.by_account.get(&*delta.latest().metadata.key()));
         });
         Ok(this)
     }
@@ -154,8 +150,7 @@ impl ServiceAccountTokens {
         {
             return Ok(Some(account.metadata.clone()));
         }
-        let client = &self.context.client;
-        let account = control::get_live::<PartialObject>(client, &Gvr::SERVICE_ACCOUNTS, namespace, name).await?;
+        let account = self.context.api(&Gvr::SERVICE_ACCOUNTS).get_live::<PartialObject>(namespace, name).await?;
         Ok(account.map(|account| account.metadata))
     }
 
@@ -179,17 +174,16 @@ impl ServiceAccountTokens {
             },
             "data": data,
         });
-        control::patch(&self.context.client, &Gvr::SECRETS, meta, &patch).await
+        self.context.api(&Gvr::SECRETS).patch(meta, &patch).await
     }
 
     /// Removes a deleted Secret from the list in its service account. An empty `uid` stands for any.
     async fn remove_reference(&self, secret: &str, account: &str, uid: &str) -> Result<(), Error> {
-        let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(secret);
         let known = self.context.service_accounts.get(&join(namespace, account));
         let Some(known) = known.filter(|known| uid.is_empty() || *uid == *known.metadata.uid) else { return Ok(()) };
         let found: Option<ServiceAccount> =
-            control::get_live(client, &Gvr::SERVICE_ACCOUNTS, namespace, account).await?;
+            self.context.api(&Gvr::SERVICE_ACCOUNTS).get_live(namespace, account).await?;
         let found = found.unwrap_or_default();
         let kept: Vec<_> = found.secrets().iter().filter(|secret| secret.name() != name).collect();
         if kept.len() == found.secrets().len() {
@@ -198,17 +192,13 @@ impl ServiceAccountTokens {
 
         let metadata = json!({"uid": known.metadata.uid, "resourceVersion": found.metadata().resource_version()});
         let patch = json!({"metadata": metadata, "secrets": kept});
-        control::patch(client, &Gvr::SERVICE_ACCOUNTS, &known.metadata, &patch).await
+        self.context.api(&Gvr::SERVICE_ACCOUNTS).patch(&known.metadata, &patch).await
     }
 }
 
+queued!(ServiceAccountTokens, "service account token");
+
 impl Controller for ServiceAccountTokens {
-    const NAME: &'static str = "service account token";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if let Some((secret, account)) = key.split_once(' ') {
             let (name, uid) = account.split_once(' ').unwrap_or((account, ""));
@@ -219,7 +209,7 @@ impl Controller for ServiceAccountTokens {
         let authority = if self.authority.is_empty() { 0 } else { digest(&self.authority.as_str()) };
         match (plan(&secret, account.as_ref(), authority, self.key.is_some()), account) {
             (Step::Keep, _) => {}
-            (Step::Delete, _) => control::delete(&self.context.client, &Gvr::SECRETS, &secret.metadata).await?,
+            (Step::Delete, _) => self.context.api(&Gvr::SECRETS).delete(&secret.metadata).await?,
             (step, Some(account)) => self.fill(&secret, &account, &step).await?,
             (Step::Fill { .. }, None) => {}
         }

@@ -7,17 +7,17 @@ use std::time::Duration;
 use kelson_common::cidr::{IpNet, parse_sloppy};
 use kelson_objects::json_view;
 use kelson_objects::networking::{ServiceCIDRSpec, ServiceCIDRStatus};
+use kelson_wire::keyed;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectMeta, timestamp};
-use kelson_wire::{clock, keyed};
 use serde_json::json;
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::view::{PartialObject, seconds, since_epoch};
+use crate::view::{PartialObject, now_seconds, seconds};
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// Time after a deletion in which API servers notice it and allocate no more addresses.
@@ -66,7 +66,7 @@ impl ServiceCidrs {
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<ServiceCidrs> {
         let this = Arc::new(ServiceCidrs {
             context: context.clone(),
-            cidrs: context.watch(Gvr::SERVICE_CIDRS, ListParams::default()),
+            cidrs: context.watch(Gvr::SERVICE_CIDRS),
             queue: WorkQueue::new(Duration::ZERO),
         });
         this.on_change(&this.cidrs, |this, delta| this.queue.add(delta.latest().metadata.name.clone()));
@@ -90,32 +90,24 @@ impl ServiceCidrs {
             "type": "Ready", "status": status, "reason": reason, "message": message,
             "lastTransitionTime": since.map_or_else(timestamp::now, str::to_string),
         }));
-        let meta = &cidr.metadata;
-        let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
-        control::patch_status(&self.context.client, &Gvr::SERVICE_CIDRS, meta, &patch).await
+        let status = json!({"conditions": conditions});
+        self.context.api(&Gvr::SERVICE_CIDRS).set_status_if_unchanged(&cidr.metadata, status).await
     }
 }
 
+queued!(ServiceCidrs, "service CIDR");
+
 impl Controller for ServiceCidrs {
-    const NAME: &'static str = "service CIDR";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(cidr) = self.cidrs.get(key) else { return Ok(None) };
-        let client = &self.context.client;
         let meta = &cidr.metadata;
-        let has_finalizer = meta.finalizers.iter().any(|one| one == FINALIZER);
+        let has_finalizer = control::has_finalizer(meta, FINALIZER);
         if !meta.is_terminating() {
             if !has_finalizer {
                 // The update queues the key again.
-                control::add_finalizer(client, &Gvr::SERVICE_CIDRS, meta, FINALIZER).await?;
-                return Ok(None);
+                return self.context.api(&Gvr::SERVICE_CIDRS).add_finalizer(meta, FINALIZER).await.map(|()| None);
             }
-            self.set_ready(&cidr, "True", "", "Kubernetes Service CIDR is ready").await?;
-            return Ok(None);
+            return self.set_ready(&cidr, "True", "", "Kubernetes Service CIDR is ready").await.map(|()| None);
         }
         if !has_finalizer {
             return Ok(None);
@@ -126,11 +118,11 @@ impl Controller for ServiceCidrs {
             self.set_ready(&cidr, "False", "Terminating", message).await?;
             return Ok(Some(RECHECK));
         }
-        let left = seconds(meta.deletion_timestamp.as_deref()) + GRACE - since_epoch(clock::now());
+        let left = seconds(meta.deletion_timestamp.as_deref()) + GRACE - now_seconds();
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }
-        control::remove_finalizer(client, &Gvr::SERVICE_CIDRS, meta, FINALIZER).await?;
+        self.context.api(&Gvr::SERVICE_CIDRS).remove_finalizer(meta, FINALIZER).await?;
         Ok(None)
     }
 }

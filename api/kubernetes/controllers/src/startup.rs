@@ -7,7 +7,6 @@ use kelson_wire::kube::informer::Startable;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::controller::{AnyController, Controller, start};
 use crate::error::Error;
@@ -63,7 +62,6 @@ pub(crate) async fn join(mut tasks: JoinSet<()>) -> Result<(), Error> {
 pub(crate) struct Startup<'a> {
     /// Context with the client of the manager.
     pub shared: Arc<ControllerContext>,
-    pub config: Arc<Config>,
     /// Returns the client of a service account.
     pub connect: &'a dyn Fn(&'static str) -> Client,
     pub waiting: Vec<Waiting>,
@@ -74,13 +72,13 @@ impl Startup<'_> {
     pub(crate) fn context(&self, name: &str) -> Option<Arc<ControllerContext>> {
         let controller = ControllerName::find(name);
         debug_assert!(controller.is_some(), "{name} is not in the table");
-        let selected = controller.filter(|controller| controller.is_selected(&self.config.controllers))?;
+        let selected = controller.filter(|controller| controller.is_selected(&self.shared.config.controllers))?;
         Some(self.shared.with_client((self.connect)(selected.account)))
     }
 
     /// Returns the number of workers of a controller.
     pub(crate) fn workers(&self, name: &str, default: usize) -> usize {
-        self.config.workers.get(name).copied().unwrap_or(default)
+        self.shared.config.workers.get(name).copied().unwrap_or(default)
     }
 
     /// Creates a controller with a work queue if it is selected.

@@ -18,8 +18,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::PartialObject;
 
@@ -33,7 +32,6 @@ const DISCOVERY_PATIENCE: Duration = Duration::from_secs(60);
 const MIGRATING: &str = "StorageMigrating";
 
 #[json_view]
-#[derive(Debug)]
 struct Migration {
     metadata: ObjectMeta,
     spec: MigrationSpec,
@@ -117,7 +115,7 @@ pub(crate) struct StorageMigrator {
 
 impl StorageMigrator {
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<StorageMigrator> {
-        let migrations = context.watch(context.features.served(Gvr::STORAGE_MIGRATIONS), ListParams::default());
+        let migrations = context.watch(context.features.served(Gvr::STORAGE_MIGRATIONS));
         let this =
             Arc::new(StorageMigrator { context: context.clone(), migrations, queue: WorkQueue::new(Duration::ZERO) });
         this.on_change(&this.migrations, |this, delta| this.queue.add(delta.latest().resource().into()));
@@ -136,10 +134,8 @@ impl StorageMigrator {
             status.conditions_mut().push(new.clone());
         }
         let object = json!({"metadata": migration.metadata, "spec": migration.spec, "status": status});
-        let name = &migration.metadata.name;
         let gvr = self.context.features.served(Gvr::STORAGE_MIGRATIONS);
-        self.context.client.update::<IgnoredAny>(&gvr, "", name, "status", &object).await?;
-        Ok(())
+        self.context.api(&gvr).update(&migration.metadata, "status", &object).await
     }
 
     /// Records the state of a migration in the definition of its resource, if that is a custom one.
@@ -147,7 +143,7 @@ impl StorageMigrator {
         let client = &self.context.client;
         let name = migration.resource();
         let gvr = &Gvr::CUSTOM_RESOURCE_DEFINITIONS;
-        let definition = control::get_live::<CustomResourceDefinition>(client, gvr, "", &name).await?;
+        let definition = self.context.api(gvr).get_live::<CustomResourceDefinition>("", &name).await?;
         let Some(definition) = definition else { return Ok(()) };
         let applied = json!({
             "apiVersion": gvr.api_version(), "kind": gvr.kind,
@@ -227,13 +223,9 @@ impl StorageMigrator {
     }
 }
 
+queued!(StorageMigrator, "storage version migration");
+
 impl Controller for StorageMigrator {
-    const NAME: &'static str = "storage version migration";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let mut open = self.migrations.all();
         open.retain(|one| one.resource() == **key && !one.is("Succeeded") && !one.is("Failed"));

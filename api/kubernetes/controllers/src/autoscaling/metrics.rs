@@ -22,7 +22,6 @@ struct Items<T> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct PodMetrics {
     metadata: Name,
     timestamp: Option<String>,
@@ -32,20 +31,17 @@ struct PodMetrics {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Name {
     name: String,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ContainerMetrics {
     name: String,
     usage: StringMap,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct CustomMetric {
     described_object: Name,
     timestamp: Option<String>,

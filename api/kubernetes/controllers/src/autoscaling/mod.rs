@@ -14,7 +14,7 @@ use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, LabelSelector, ListParams, ObjectMeta, quantity};
+use kelson_wire::kube::{Gvr, LabelSelector, ObjectMeta, quantity};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::de::IgnoredAny;
@@ -23,14 +23,14 @@ use serde_json::{Value, json};
 use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::periodic::{self, PausedKeys};
 use crate::selector_text;
 use crate::view::{
-    Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, condition, rfc3339,
-    since_epoch, transition_time,
+    Autoscaler, AutoscalerStatus, Condition, MetricSpec, MetricTarget, Phase, Pod, ResourceMetric, is_true,
+    now_seconds, rfc3339, since_epoch, transition_time,
 };
 use behavior::{History, Limits};
 use metrics::{MetricsClient, RequestCache, requests};
@@ -41,7 +41,6 @@ const SCALED_TO_ZERO: &str = "ScaledToZero";
 
 /// The `scale` subresource of a workload.
 #[json_view]
-#[derive(Debug)]
 struct Scale {
     spec: ScaleSpec,
     #[serde(deserialize_with = "null_default")]
@@ -49,13 +48,11 @@ struct Scale {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ScaleSpec {
     replicas: i64,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ScaleStatus {
     replicas: i64,
     selector: String,
@@ -102,7 +99,7 @@ pub(crate) struct Autoscalers {
 /// Returns a status with a condition. The transition time changes only with the status of the condition.
 fn set_condition(status: &mut AutoscalerStatus, kind: &str, value: bool, reason: &str, message: &str) {
     let value = if value { "True" } else { "False" };
-    let since = transition_time(&status.conditions, kind, value, since_epoch(clock::now()));
+    let since = transition_time(&status.conditions, kind, value, now_seconds());
     let condition = Condition::new(kind, value, reason, message.into(), since);
     match status.conditions.iter().position(|known| known.kind == kind) {
         Some(at) => status.conditions[at] = condition,
@@ -148,14 +145,14 @@ fn target_of(text: &Option<String>) -> Option<i64> {
 
 impl Autoscalers {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Arc<Config>) -> Arc<Autoscalers> {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Autoscalers> {
         let this = Arc::new(Autoscalers {
             context: context.clone(),
-            autoscalers: context.watch(Gvr::AUTOSCALERS, ListParams::default()),
+            autoscalers: context.watch(Gvr::AUTOSCALERS),
             queue: WorkQueue::new(Duration::ZERO),
             paused: PausedKeys::default(),
             events: Events::new(&context.client, "horizontal-pod-autoscaler"),
-            config: config.clone(),
+            config: context.config.clone(),
             histories: Mutex::default(),
             selectors: Mutex::default(),
         });
@@ -204,7 +201,7 @@ impl Autoscalers {
         // The samples of a new pod count only after this time.
         let startup = config.horizontal_pod_autoscaler_cpu_initialization_period
             + config.horizontal_pod_autoscaler_initial_readiness_delay;
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
 
         let mut histories = self.histories.lock();
         if self.autoscalers.get(key).is_some() {
@@ -220,17 +217,11 @@ impl Autoscalers {
 
     fn tolerance(&self, autoscaler: &Autoscaler) -> Tolerance {
         let default = self.config.horizontal_pod_autoscaler_tolerance;
-        let own = |text: Option<&String>| {
-            let thousandths = text.and_then(|text| quantity::millis(text));
-            thousandths.map_or(default, |thousandths| thousandths as f64 / 1000.0)
+        let Some(behavior) = &autoscaler.spec.behavior else { return Tolerance { down: default, up: default } };
+        let own = |text: &Option<String>| {
+            text.as_deref().and_then(quantity::millis).map_or(default, |thousandths| thousandths as f64 / 1000.0)
         };
-        match &autoscaler.spec.behavior {
-            None => Tolerance { down: default, up: default },
-            Some(behavior) => Tolerance {
-                down: own(behavior.scale_down.tolerance.as_ref()),
-                up: own(behavior.scale_up.tolerance.as_ref()),
-            },
-        }
+        Tolerance { down: own(&behavior.scale_down.tolerance), up: own(&behavior.scale_up.tolerance) }
     }
 
     /// Returns the requests by pod. Pods with the same template are read only once.
@@ -307,7 +298,7 @@ impl Autoscalers {
                 cpu_initialization: seconds(self.config.horizontal_pod_autoscaler_cpu_initialization_period),
                 initial_readiness: seconds(self.config.horizontal_pod_autoscaler_initial_readiness_delay),
             },
-            now: since_epoch(clock::now()),
+            now: now_seconds(),
         }
     }
 
@@ -528,7 +519,7 @@ impl Autoscalers {
             down_window: i64::try_from(self.config.horizontal_pod_autoscaler_downscale_stabilization.as_secs())
                 .unwrap_or(i64::MAX),
         };
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let normalized = self.histories.lock().entry(key.clone()).or_default().normalize(current, wanted, &limits, now);
         set_condition(status, "AbleToScale", true, normalized.able.0, normalized.able.1);
         let (is_limited, reason) = normalized.limited;
@@ -536,6 +527,14 @@ impl Autoscalers {
         let reason =
             if wanted > current { format!("{metric} above target") } else { "All metrics below target".into() };
         (normalized.replicas != current).then_some((normalized.replicas, reason))
+    }
+
+    /// Returns the resource and the scale of the workload.
+    async fn scale(&self, autoscaler: &Autoscaler) -> Result<(&'static Gvr, Scale), Error> {
+        let target = &autoscaler.spec.scale_target_ref;
+        let gvr = self.context.discovery.find(&target.api_version, &target.kind).await?;
+        let path = gvr.path(&autoscaler.metadata.namespace, &target.name, "scale");
+        Ok((gvr, self.context.client.get_path(&path, &[]).await?))
     }
 
     async fn set_replicas(&self, gvr: &Gvr, autoscaler: &Autoscaler, replicas: i64) -> Result<(), Error> {
@@ -556,22 +555,12 @@ impl Autoscalers {
         let is_at_zero = status.current_replicas == 0 && status.desired_replicas == 0;
         let guard = if is_at_zero { json!(control::guard(meta)) } else { json!({"uid": meta.uid}) };
         let patch = json!({"metadata": guard, "status": status});
-        control::patch_status(&self.context.client, &Gvr::AUTOSCALERS, meta, &patch).await
+        self.context.api(&Gvr::AUTOSCALERS).patch_status(meta, &patch).await
     }
 
     async fn reconcile(&self, key: &Key, autoscaler: &Autoscaler, status: &mut AutoscalerStatus) -> Result<(), Error> {
         let meta = &autoscaler.metadata;
-        let target = &autoscaler.spec.scale_target_ref;
-        let client = &self.context.client;
-        let found = match self.context.discovery.find(&target.api_version, &target.kind).await {
-            Ok(gvr) => client
-                .get_path::<Scale>(&gvr.path(&meta.namespace, &target.name, "scale"), &[])
-                .await
-                .map(|scale| (gvr, scale))
-                .map_err(Error::from),
-            Err(error) => Err(error),
-        };
-        let (gvr, scale) = match found {
+        let (gvr, scale) = match self.scale(autoscaler).await {
             Ok(found) => found,
             Err(error) => {
                 self.events.warning(&Gvr::AUTOSCALERS, meta, "FailedGetScale", &error.to_string());
@@ -581,7 +570,7 @@ impl Autoscalers {
             }
         };
         let current = scale.spec.replicas;
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let message = "the HPA controller was able to get the target's current scale";
         set_condition(status, "AbleToScale", true, "SucceededGetScale", message);
         self.histories.lock().entry(key.clone()).or_default().begin(current, now);
@@ -619,16 +608,12 @@ impl Autoscalers {
 
 /// Whether the autoscaler itself has scaled its workload to zero.
 fn has_stopped(status: &AutoscalerStatus) -> bool {
-    condition(&status.conditions, SCALED_TO_ZERO).is_some_and(|one| one.status == "True")
+    is_true(&status.conditions, SCALED_TO_ZERO)
 }
 
+queued!(Autoscalers, "horizontal pod autoscaler");
+
 impl Controller for Autoscalers {
-    const NAME: &'static str = "horizontal pod autoscaler";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     fn paused(&self) -> Option<&PausedKeys> {
         Some(&self.paused)
     }
@@ -638,10 +623,9 @@ impl Controller for Autoscalers {
         if has_stopped(&autoscaler.status) {
             // With a late cache, a workload that was started and then paused by its user would be started again.
             let meta = &autoscaler.metadata;
-            autoscaler = match self.context.client.get(&Gvr::AUTOSCALERS, &meta.namespace, &meta.name).await {
-                Err(error) if error.is_not_found() => return Ok(None),
-                found => Arc::new(found?),
-            };
+            let live = self.context.api(&Gvr::AUTOSCALERS).get_live(&meta.namespace, &meta.name).await?;
+            let Some(live) = live else { return Ok(None) };
+            autoscaler = Arc::new(live);
         }
         if let Some(history) = self.histories.lock().get_mut(key) {
             history.resume(since_epoch(clock::now() - self.config.horizontal_pod_autoscaler_sync_period));

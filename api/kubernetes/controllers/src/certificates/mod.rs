@@ -19,19 +19,18 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use kelson_objects::authorization::SubjectAccessReview;
 use kelson_objects::core;
-use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams, PatchKind, timestamp};
+use kelson_wire::kube::{Gvr, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::config::{Config, SigningAuthority};
+use crate::config::SigningAuthority;
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::view::{CertificateRequest, seconds, since_epoch};
+use crate::view::{CertificateRequest, now_seconds, seconds};
 use issuer::Issuer;
 use plan::Step;
 use request::{NODE_PREFIX, Request};
@@ -65,11 +64,8 @@ impl Certificates {
     ///
     /// # Errors
     /// Returns an error if the configured authority is invalid.
-    pub(crate) fn new(
-        context: &Arc<ControllerContext>,
-        config: &Config,
-        duties: CertificateDuties,
-    ) -> Result<Arc<Certificates>, Error> {
+    pub(crate) fn new(context: &Arc<ControllerContext>, duties: CertificateDuties) -> Result<Arc<Certificates>, Error> {
+        let config = &context.config;
         let issuer_of = |authority: &SigningAuthority| Issuer::new(authority, config.cluster_signing_duration);
         let issuer = config.cluster_signing.as_ref().map(issuer_of).transpose()?;
         let mut own_issuers = BTreeMap::new();
@@ -78,7 +74,7 @@ impl Certificates {
         }
         let this = Arc::new(Certificates {
             context: context.clone(),
-            requests: context.watch(Gvr::CERTIFICATE_REQUESTS, ListParams::default()),
+            requests: context.watch(Gvr::CERTIFICATE_REQUESTS),
             queue: WorkQueue::new(Duration::ZERO),
             duties,
             issuer,
@@ -115,7 +111,7 @@ impl Certificates {
     async fn has_only_node_addresses(&self, request: &Request) -> Result<bool, Error> {
         let node = request.common_name.strip_prefix(NODE_PREFIX).unwrap_or_default();
         let client = &self.context.client;
-        let Some(node) = control::get_live::<core::Node>(client, &Gvr::NODES, "", node).await? else {
+        let Some(node) = self.context.api(&Gvr::NODES).get_live::<core::Node>("", node).await? else {
             return Ok(false);
         };
         let known: Vec<&str> = node.status().addresses().iter().map(core::NodeAddress::address).collect();
@@ -154,11 +150,7 @@ impl Certificates {
             }));
         }
         let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
-        let client = &self.context.client;
-        client
-            .patch::<IgnoredAny>(&Gvr::CERTIFICATE_REQUESTS, "", &meta.name, subresource, PatchKind::Merge, &patch)
-            .await?;
-        Ok(())
+        self.context.api(&Gvr::CERTIFICATE_REQUESTS).patch_part::<IgnoredAny>(meta, subresource, &patch).await.map(drop)
     }
 
     async fn approve(&self, object: &CertificateRequest, message: &str) -> Result<(), Error> {
@@ -176,25 +168,18 @@ impl Certificates {
         let request = enrollment::with_enrollment(object, request);
         // TLS checks certificates in real time.
         let certificate = issuer.issue(&request, &spec.usages, spec.expiration_seconds, SystemTime::now())?;
-        let patch = json!({
-            "metadata": control::guard(meta),
-            "status": {"certificate": BASE64_STANDARD.encode(certificate)},
-        });
-        control::patch_status(&self.context.client, &Gvr::CERTIFICATE_REQUESTS, meta, &patch).await
+        let status = json!({"certificate": BASE64_STANDARD.encode(certificate)});
+        self.context.api(&Gvr::CERTIFICATE_REQUESTS).set_status_if_unchanged(meta, status).await
     }
 }
 
+queued!(Certificates, "certificate signing request");
+
 impl Controller for Certificates {
-    const NAME: &'static str = "certificate signing request";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(object) = self.requests.get(key) else { return Ok(None) };
         let request = request::parse(&object.request_pem());
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let age = now.saturating_sub(seconds(object.metadata.creation_timestamp.as_deref()));
         let recheck = Duration::from_secs(u64::try_from(age).unwrap_or(0).clamp(1, MAX_RECHECK));
         let can_issue = self.issuer(&object).is_some();
@@ -204,9 +189,7 @@ impl Controller for Certificates {
         };
         match (step, &request) {
             (Step::Wait(delay), _) => return Ok(delay),
-            (Step::Delete, _) => {
-                control::delete(&self.context.client, &Gvr::CERTIFICATE_REQUESTS, &object.metadata).await?
-            }
+            (Step::Delete, _) => self.context.api(&Gvr::CERTIFICATE_REQUESTS).delete(&object.metadata).await?,
             (Step::Fail(message), _) => {
                 self.add_condition(&object, "status", ("Failed", "SignerValidationFailure", &message)).await?;
             }

@@ -70,10 +70,8 @@ fn check_client(usages: &[String]) -> Result<(), String> {
     if let Some(usage) = usages.iter().find(other) {
         return Err(format!("invalid usage for client certificate: {usage}"));
     }
-    if !usages.iter().any(|usage| usage == "client auth") {
-        return Err("missing required usage for client certificate: client auth".into());
-    }
-    Ok(())
+    let is_missing = usages.iter().all(|usage| usage != "client auth");
+    refuse(&[(is_missing, "missing required usage for client certificate: client auth")])
 }
 
 fn refuse(conditions: &[(bool, &str)]) -> Result<(), String> {

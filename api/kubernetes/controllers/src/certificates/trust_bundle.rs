@@ -8,14 +8,12 @@ use kelson_objects::json_view;
 use kelson_wire::keyed;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{ApiError, Gvr, ListParams, ObjectMeta};
+use kelson_wire::kube::{ApiError, Gvr, ObjectMeta};
 use ring::digest::{SHA256, digest};
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 
 const SIGNER: &str = "kubernetes.io/kube-apiserver-serving";
@@ -25,7 +23,6 @@ const NAME_HASH: usize = 12;
 const UNSERVED_RETRY: Duration = Duration::from_secs(60);
 
 #[json_view]
-#[derive(Debug)]
 struct TrustBundle {
     metadata: ObjectMeta,
     spec: Value,
@@ -38,20 +35,18 @@ pub(crate) struct TrustBundlePublisher {
     context: Arc<ControllerContext>,
     bundles: Arc<Informer<TrustBundle>>,
     queue: WorkQueue,
-    authority_pem: String,
 }
 
 impl TrustBundlePublisher {
-    pub(crate) fn new(context: &Arc<ControllerContext>, authority_pem: &str) -> Arc<TrustBundlePublisher> {
-        let params = ListParams { field_selector: format!("spec.signerName={SIGNER}"), ..ListParams::default() };
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<TrustBundlePublisher> {
+        let selector = format!("spec.signerName={SIGNER}");
         let this = Arc::new(TrustBundlePublisher {
             context: context.clone(),
-            bundles: context.watch(context.features.served(Gvr::TRUST_BUNDLES), params),
+            bundles: context.watch_selected(context.features.served(Gvr::TRUST_BUNDLES), &selector),
             queue: WorkQueue::new(Duration::ZERO),
-            authority_pem: authority_pem.into(),
         });
         let mut name = format!("{}:", SIGNER.replace('/', ":"));
-        for byte in &digest(&SHA256, authority_pem.as_bytes()).as_ref()[..NAME_HASH] {
+        for byte in &digest(&SHA256, context.config.root_ca_pem.as_bytes()).as_ref()[..NAME_HASH] {
             let _ = write!(name, "{byte:02x}");
         }
         let key = Key::from(name);
@@ -61,28 +56,23 @@ impl TrustBundlePublisher {
     }
 }
 
+queued!(TrustBundlePublisher, "trust bundle publisher");
+
 impl Controller for TrustBundlePublisher {
-    const NAME: &'static str = "trust bundle publisher";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, name: &Key) -> Result<Option<Duration>, Error> {
-        let client = &self.context.client;
         let gvr = &self.context.features.served(Gvr::TRUST_BUNDLES);
-        let spec = json!({"signerName": SIGNER, "trustBundle": self.authority_pem});
+        let spec = json!({"signerName": SIGNER, "trustBundle": self.context.config.root_ca_pem});
         let (own, others): (Vec<_>, Vec<_>) =
             self.bundles.all().into_iter().partition(|one| one.metadata.name == *name);
         match own.first() {
             Some(bundle) if bundle.spec == spec => {}
             Some(bundle) => {
-                let bundle = json!({"metadata": bundle.metadata, "spec": spec});
-                client.update::<IgnoredAny>(gvr, "", name, "", &bundle).await?;
+                let new = json!({"metadata": bundle.metadata, "spec": spec});
+                self.context.api(gvr).update(&bundle.metadata, "", &new).await?;
             }
             None => {
                 let bundle = json!({"metadata": {"name": name}, "spec": spec});
-                match client.create::<IgnoredAny>(gvr, "", &bundle).await {
+                match self.context.api(gvr).create("", &bundle).await {
                     Err(ApiError::Status { code: 403 | 404, message, .. }) => {
                         tracing::debug!(%message, "trust bundle not published");
                         return Ok(Some(UNSERVED_RETRY));
@@ -92,7 +82,7 @@ impl Controller for TrustBundlePublisher {
             }
         }
         for other in others.iter().filter(|other| !other.metadata.is_terminating()) {
-            control::delete(client, gvr, &other.metadata).await?;
+            self.context.api(gvr).delete(&other.metadata).await?;
         }
         Ok(None)
     }

@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 
 use crate::context::{ControllerContext, join};
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 
-use crate::view::{CronJob, CronJobStatus, Job, Seconds, rfc3339, since_epoch};
+use crate::view::{CronJob, CronJobStatus, Job, Seconds, now_seconds, rfc3339};
 
 /// Annotation of a Job with its scheduled time.
 const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -64,17 +64,16 @@ impl CronJobs {
     /// Returns a CronJob and its Jobs. The API server is asked where the two caches disagree.
     async fn observe(&self, key: &Key) -> Result<Option<(Arc<CronJob>, Vec<Arc<Job>>)>, Error> {
         let Some(mut cron) = self.context.cron_jobs.get(key) else { return Ok(None) };
-        let client = &self.context.client;
         let mut jobs = self.context.jobs_by_owner.get(&cron.metadata.uid);
         if jobs.iter().any(|job| plan::is_unexpected(&cron, job)) {
             let meta = &cron.metadata;
-            let live = control::get_live::<CronJob>(client, &Gvr::CRON_JOBS, &meta.namespace, &meta.name).await?;
+            let live = self.context.api(&Gvr::CRON_JOBS).get_live::<CronJob>(&meta.namespace, &meta.name).await?;
             let Some(live) = live.filter(|live| live.metadata.uid == meta.uid) else { return Ok(None) };
             cron = Arc::new(live);
         }
         for active in &cron.status.active {
             if jobs.iter().all(|job| *job.metadata.uid != *active.uid) {
-                let live = control::get_live::<Job>(client, &Gvr::JOBS, &cron.metadata.namespace, &active.name).await?;
+                let live = self.context.api(&Gvr::JOBS).get_live::<Job>(&cron.metadata.namespace, &active.name).await?;
                 jobs.extend(live.filter(|job| *job.metadata.uid == *active.uid).map(Arc::new));
             }
         }
@@ -125,10 +124,9 @@ impl CronJobs {
     }
 
     async fn delete(&self, cron: &CronJob, job: &Job) -> Result<(), Error> {
-        let client = &self.context.client;
         let meta = &job.metadata;
         let options = json!({"propagationPolicy": "Background", "preconditions": {"uid": meta.uid}});
-        control::delete_with(client, &Gvr::JOBS, meta, &options).await?;
+        self.context.api(&Gvr::JOBS).delete_with(meta, &options).await?;
         let message = format!("Deleted job {}", meta.name);
         self.events.normal(&Gvr::CRON_JOBS, &cron.metadata, "SuccessfulDelete", &message);
         Ok(())
@@ -138,35 +136,24 @@ impl CronJobs {
         if *status == cron.status {
             return Ok(());
         }
-        // Only the status says which Jobs are active, so an outdated one must not be written.
-        let metadata = json!({"uid": cron.metadata.uid, "resourceVersion": cron.metadata.resource_version});
-        let patch = json!({"metadata": metadata, "status": {
+        let status = json!({
             "active": if status.active.is_empty() { None } else { Some(&status.active) },
             "lastScheduleTime": status.last_schedule_time,
             "lastSuccessfulTime": status.last_successful_time,
-        }});
-        control::patch_status(&self.context.client, &Gvr::CRON_JOBS, &cron.metadata, &patch).await
+        });
+        // Only the status says which Jobs are active, so an outdated one must not be written.
+        self.context.api(&Gvr::CRON_JOBS).set_status_if_unchanged(&cron.metadata, status).await
     }
 }
 
+queued!(CronJobs, "cronjob");
+
 impl Controller for CronJobs {
-    const NAME: &'static str = "cronjob";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some((cron, jobs)) = self.observe(key).await? else { return Ok(None) };
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let mut plan = plan::plan(&cron, &jobs, now);
-        for (normal, reason, message) in &plan.events {
-            if *normal {
-                self.events.normal(&Gvr::CRON_JOBS, &cron.metadata, reason, message);
-            } else {
-                self.events.warning(&Gvr::CRON_JOBS, &cron.metadata, reason, message);
-            }
-        }
+        plan.events.iter().for_each(|event| self.events.record(&Gvr::CRON_JOBS, &cron.metadata, event));
         let carried = self.carry_out(&cron, &mut plan).await;
         match self.write_status(&cron, &plan.status).await {
             Err(error) if error.is_not_found() => Ok(None),
@@ -187,18 +174,10 @@ fn job_body(cron: &CronJob, scheduled: Seconds) -> Value {
         zone.timestamp_opt(scheduled, 0).single().map(|at| at.to_rfc3339_opts(chrono::SecondsFormat::Secs, true));
     let mut annotations = template.metadata().annotations().clone();
     annotations.insert(SCHEDULED_AT, local.unwrap_or_else(|| rfc3339(scheduled)));
-    json!({
-        "apiVersion": Gvr::JOBS.api_version(),
-        "kind": Gvr::JOBS.kind,
-        "metadata": {
-            "name": plan::job_name(cron, scheduled),
-            "namespace": cron.metadata.namespace,
-            "labels": template.metadata().labels(),
-            "annotations": annotations,
-            "ownerReferences": [control::controller_ref(&Gvr::CRON_JOBS, &cron.metadata)],
-        },
-        "spec": template.spec(),
-    })
+    let name = plan::job_name(cron, scheduled);
+    let metadata = json!({"name": name, "labels": template.metadata().labels(), "annotations": annotations});
+    let job = json!({"metadata": metadata, "spec": template.spec()});
+    control::dependent(&Gvr::JOBS, &Gvr::CRON_JOBS, &cron.metadata, job)
 }
 
 #[cfg(test)]

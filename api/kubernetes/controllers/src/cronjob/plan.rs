@@ -7,7 +7,8 @@ use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
 use kelson_common::sort;
 
-use crate::view::{CronJob, CronJobStatus, Job, JobReference, Seconds, condition, rfc3339, seconds};
+use crate::events::Notice;
+use crate::view::{CronJob, CronJobStatus, Job, JobReference, Seconds, is_true, rfc3339, seconds};
 
 /// Number of missed times from which an event warns of a wrong clock.
 const MANY_MISSED: Seconds = 100;
@@ -27,8 +28,7 @@ pub(super) struct Plan {
     /// Jobs to delete: those that are replaced, and old finished ones.
     pub delete: Vec<Arc<Job>>,
     pub recheck: Option<Duration>,
-    /// Events: whether they are of type `Normal`, the reason, and the message.
-    pub events: Vec<(bool, &'static str, String)>,
+    pub events: Vec<Notice>,
 }
 
 /// Plans one run. `jobs` are those of this CronJob, and include all existing ones of `status.active`.
@@ -49,14 +49,14 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds) -> Plan {
         if let Some(finished) = jobs.iter().find(|one| *one.metadata.uid == *job.uid && !is_active(one)) {
             let outcome = if is(finished, "Complete") { "Complete" } else { "Failed" };
             let message = format!("Saw completed job: {}, condition: {outcome}", job.name);
-            plan.events.push((true, "SawCompletedJob", message));
+            plan.events.push(Notice::normal("SawCompletedJob", message));
         } else if jobs.iter().all(|one| *one.metadata.uid != *job.uid) {
-            plan.events.push((true, "MissingJob", format!("Active job went missing: {}", job.name)));
+            plan.events.push(Notice::normal("MissingJob", format!("Active job went missing: {}", job.name)));
         }
     }
     for job in jobs.iter().filter(|job| is_unexpected(cron, job)) {
         let message = format!("Saw a job that the controller did not create or forgot: {}", job.metadata.name);
-        plan.events.push((false, "UnexpectedJob", message));
+        plan.events.push(Notice::warning("UnexpectedJob", message));
     }
     if !cron.metadata.is_terminating() && cron.spec.suspend != Some(true) {
         plan_start(cron, jobs, now, &mut plan);
@@ -65,7 +65,7 @@ pub(super) fn plan(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds) -> Plan {
 }
 
 fn is(job: &Job, kind: &str) -> bool {
-    condition(&job.status.conditions, kind).is_some_and(|found| found.status == "True")
+    is_true(&job.status.conditions, kind)
 }
 
 /// Whether a Job is unfinished.
@@ -127,7 +127,7 @@ fn plan_start(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds, plan: &mut Plan) 
         Ok(zone) => zone,
         Err(name) => {
             let message = format!("invalid timeZone: {name:?}: unknown time zone {name}");
-            return plan.events.push((false, "UnknownTimeZone", message));
+            return plan.events.push(Notice::warning("UnknownTimeZone", message));
         }
     };
     // Validation refuses a zone in the schedule of new CronJobs, but stored ones can have it.
@@ -140,14 +140,14 @@ fn plan_start(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds, plan: &mut Plan) 
             "CRON_TZ or TZ used in schedule {text:?} is not officially supported, see \
              https://kubernetes.io/docs/concepts/workloads/controllers/cron-jobs/ for more details"
         );
-        plan.events.push((false, "UnsupportedSchedule", message));
+        plan.events.push(Notice::warning("UnsupportedSchedule", message));
     }
     let (zone, text) = own_zone.unwrap_or((zone, text));
     let schedule = match CronSchedule::parse(text) {
         Ok(schedule) => schedule,
         Err(reason) => {
             let message = format!("unparseable schedule: {:?} : {reason}", cron.spec.schedule);
-            return plan.events.push((false, "UnparseableSchedule", message));
+            return plan.events.push(Notice::warning("UnparseableSchedule", message));
         }
     };
     let last = seconds(cron.status.last_schedule_time.as_deref());
@@ -168,11 +168,11 @@ fn plan_start(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds, plan: &mut Plan) 
     let Some((scheduled, missed)) = due else { return };
     if missed > MANY_MISSED {
         let message = "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-        plan.events.push((false, "TooManyMissedTimes", message.into()));
+        plan.events.push(Notice::warning("TooManyMissedTimes", message));
     }
     if deadline.is_some_and(|deadline| scheduled.saturating_add(deadline) < now) {
         let message = format!("Missed scheduled time to start a job: {}", rfc3339(scheduled));
-        return plan.events.push((false, "MissSchedule", message));
+        return plan.events.push(Notice::warning("MissSchedule", message));
     }
     let name = job_name(cron, scheduled);
     if plan.status.active.iter().any(|job| job.name == name) {
@@ -182,7 +182,7 @@ fn plan_start(cron: &CronJob, jobs: &[Arc<Job>], now: Seconds, plan: &mut Plan) 
     match cron.spec.concurrency_policy.as_str() {
         "Forbid" if !plan.status.active.is_empty() => {
             let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            return plan.events.push((true, "JobAlreadyActive", message.into()));
+            return plan.events.push(Notice::normal("JobAlreadyActive", message));
         }
         "Replace" => {
             plan.delete.extend(active.cloned());
@@ -255,8 +255,8 @@ mod tests {
         assert_eq!(plan(&late, &[], START + 3_650).start, Some(START + 3_600));
         assert_eq!(plan(&late, &[], START + 3_700).start, None);
         let old = plan(&cron(json!({"schedule": "* * * * *"})), &[], START + 100_000_000);
-        assert_eq!((old.start, old.events[0].1), (Some(START + 99_999_960), "TooManyMissedTimes"));
-        let reason = |spec| plan(&cron(spec), &[], START + 100).events[0].1;
+        assert_eq!((old.start, old.events[0].reason), (Some(START + 99_999_960), "TooManyMissedTimes"));
+        let reason = |spec| plan(&cron(spec), &[], START + 100).events[0].reason;
         assert_eq!(reason(json!({"schedule": "* * *"})), "UnparseableSchedule");
         assert_eq!(reason(json!({"schedule": "* * * * *", "timeZone": "Mars/Olympus"})), "UnknownTimeZone");
     }
@@ -285,13 +285,13 @@ mod tests {
         assert!(again.delete.is_empty() && again.start.is_none());
         assert_eq!(plan(&cron, &jobs, START + 121).delete.len(), 1);
         let missing = plan(&cron, &[], START + 61);
-        assert_eq!((missing.events[0].1, missing.status.active.len()), ("MissingJob", 0));
+        assert_eq!((missing.events[0].reason, missing.status.active.len()), ("MissingJob", 0));
     }
 
     #[test]
     fn a_stored_schedule_can_name_its_zone() {
         let planned = plan(&cron(json!({"schedule": "CRON_TZ=Europe/Berlin 0 2 * * *"})), &[], START + 3_600);
-        assert_eq!((planned.start, planned.events[0].1), (Some(START + 3_600), "UnsupportedSchedule"));
+        assert_eq!((planned.start, planned.events[0].reason), (Some(START + 3_600), "UnsupportedSchedule"));
     }
 
     #[test]
@@ -299,7 +299,7 @@ mod tests {
         let cron = cron(json!({"schedule": "* * * * *", "concurrencyPolicy": "Forbid"}));
         let plan = plan(&cron, &[job("manual", "", START)], START + 61);
         assert!(plan.start.is_some() && plan.status.active.is_empty());
-        assert_eq!(plan.events[0].1, "UnexpectedJob");
+        assert_eq!(plan.events[0].reason, "UnexpectedJob");
     }
 
     #[test]
@@ -313,6 +313,6 @@ mod tests {
         assert_eq!(names, ["s0", "s1", "f0"]);
         assert!(plan.status.active.is_empty());
         assert_eq!(plan.status.last_successful_time, Some(rfc3339(START + 185)));
-        assert_eq!(plan.events[0].2, "Saw completed job: s3, condition: Complete");
+        assert_eq!(plan.events[0].message, "Saw completed job: s3, condition: Complete");
     }
 }

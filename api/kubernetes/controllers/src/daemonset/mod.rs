@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::{Object, core};
-use kelson_wire::clock::{self, Instant};
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
 use parking_lot::Mutex;
@@ -17,15 +17,14 @@ use serde_json::json;
 
 use crate::context::{ControllerContext, controller_key, pod_controller_key};
 use crate::control::{self, REVISION_LABEL, or_null};
-use crate::controller::Controller;
-use crate::dependents::Candidates;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
 use crate::revision::{self, NewRevision};
 use crate::slow_start::slow_start;
-use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, seconds, since_epoch};
+use crate::view::{ControllerRevision, DaemonSet, DaemonSetStatus, Node, Phase, Pod, now_seconds, seconds};
 use history::History;
 use node_requirements::NodeRequirements;
 use plan::{Plan, TEMPLATE_GENERATION, TEMPLATE_GENERATION_LABEL};
@@ -67,22 +66,14 @@ impl DaemonSets {
             expectations: Expectations::default(),
             failures: Mutex::default(),
         });
-        this.on_change(&context.daemon_sets, |this, delta| {
-            let key: Key = delta.latest().metadata.key().into();
-            if delta.new.is_none() {
-                this.expectations.forget(&key);
-            }
-            this.queue.add(key);
-        });
+        this.queue_owners(&context.daemon_sets, |this| &this.expectations);
         this.on_change(&context.revisions, |this, delta| {
             let meta = &delta.latest().metadata;
             if let Some(key) = controller_key(meta, Gvr::DAEMON_SETS.kind) {
                 this.queue.add(key);
             } else if meta.controller().is_none() {
                 let sets = this.context.daemon_sets_by_namespace.get(&meta.namespace);
-                for set in sets.iter().filter(|set| set.spec.selector.matches(&meta.labels)) {
-                    this.queue.add(set.metadata.key().into());
-                }
+                this.queue_each(sets.into_iter().filter(|set| set.spec.selector.matches(&meta.labels)));
             }
         });
         this.on_change(&context.nodes, |this, delta| {
@@ -91,9 +82,7 @@ impl DaemonSets {
                 old.metadata.labels == new.metadata.labels && old.spec.taints == new.spec.taints
             };
             if !matches!((&delta.old, &delta.new), (Some(old), Some(new)) if same(old, new)) {
-                for set in this.context.daemon_sets.all() {
-                    this.queue.add(set.metadata.key().into());
-                }
+                this.queue_each(this.context.daemon_sets.all());
             }
         });
         this.on_change(&context.pods, Self::pod_changed);
@@ -104,13 +93,8 @@ impl DaemonSets {
         let owner = |pod: &Arc<Pod>| pod_controller_key(pod, Gvr::DAEMON_SETS.kind);
         let before = delta.old.as_ref().and_then(owner);
         let after = delta.new.as_ref().and_then(owner);
-        if let (None, Some(key)) = (&delta.old, &after) {
-            self.expectations.created(key, 1);
-        }
         for key in [&before, &after].into_iter().flatten() {
-            if delta.new.as_ref().is_none_or(|new| new.deleted != 0) {
-                self.expectations.deleted(key, &delta.latest().metadata.uid);
-            }
+            self.expectations.observe(key, delta);
             self.queue.add(key.clone());
         }
         if let (None, Some(pod)) = (after, &delta.new)
@@ -118,16 +102,14 @@ impl DaemonSets {
             && pod.deleted == 0
         {
             let candidates = self.context.daemon_sets_by_namespace.get(&pod.metadata.namespace);
-            for set in candidates.iter().filter(|set| set.spec.selector.matches(&pod.labels)) {
-                self.queue.add(set.metadata.key().into());
-            }
+            self.queue_each(candidates.into_iter().filter(|set| set.spec.selector.matches(&pod.labels)));
         }
     }
 
     async fn claimed(&self, set: &DaemonSet) -> Result<Vec<Arc<Pod>>, Error> {
-        let Candidates { owned, orphans } = self.context.pods_by_owner.candidates(&set.metadata);
-        let claims = ownership::compare(&set.metadata, &set.spec.selector, owned, orphans);
-        ownership::apply(&self.context.client, &Gvr::PODS, &Gvr::DAEMON_SETS, &set.metadata, claims).await
+        let candidates = self.context.pods_by_owner.candidates(&set.metadata);
+        let claims = ownership::compare(&set.metadata, &set.spec.selector, candidates);
+        ownership::apply(self.context.api(&Gvr::PODS), &Gvr::DAEMON_SETS, &set.metadata, claims).await
     }
 
     /// Writes the revision history. Returns the hash of the current revision, or `None` if another run is needed first.
@@ -138,7 +120,7 @@ impl DaemonSets {
         let created = revisions.iter().map(|one| seconds(one.metadata.creation_timestamp.as_deref())).max();
         let History { mut hash, create, renumber, remove, duplicates } =
             history::plan(set, revisions, pods, self.context.features.minor);
-        let age = u64::try_from(since_epoch(clock::now()) - created.unwrap_or(0)).unwrap_or(0);
+        let age = u64::try_from(now_seconds() - created.unwrap_or(0)).unwrap_or(0);
         if age > DUPLICATE_GRACE.as_secs() {
             self.merge_duplicates(&duplicates, pods, &hash).await?;
         } else if !duplicates.is_empty() {
@@ -162,7 +144,7 @@ impl DaemonSets {
             revision::renumber(client, &revision.metadata, number).await?;
         }
         for revision in remove {
-            control::delete(client, &Gvr::CONTROLLER_REVISIONS, &revision.metadata).await?;
+            self.context.api(&Gvr::CONTROLLER_REVISIONS).delete(&revision.metadata).await?;
         }
         Ok(Some(hash))
     }
@@ -174,14 +156,13 @@ impl DaemonSets {
         pods: &[Arc<Pod>],
         hash: &str,
     ) -> Result<(), Error> {
-        let client = &self.context.client;
         for duplicate in duplicates {
             let old = history::hash_of(duplicate).filter(|old| old != hash);
             for pod in pods.iter().filter(|pod| old.is_some() && pod.labels.get(REVISION_LABEL) == old.as_ref()) {
                 let patch = json!({"metadata": {"uid": pod.metadata.uid, "labels": {REVISION_LABEL: hash}}});
-                control::patch(client, &Gvr::PODS, &pod.metadata, &patch).await?;
+                self.context.api(&Gvr::PODS).patch(&pod.metadata, &patch).await?;
             }
-            control::delete(client, &Gvr::CONTROLLER_REVISIONS, &duplicate.metadata).await?;
+            self.context.api(&Gvr::CONTROLLER_REVISIONS).delete(&duplicate.metadata).await?;
         }
         Ok(())
     }
@@ -191,7 +172,7 @@ impl DaemonSets {
         if !history::may_be_current(set, revision) {
             return Ok(false);
         }
-        let then = revision::dry_run_rollback(&self.context.client, &Gvr::DAEMON_SETS, set, revision).await?;
+        let then = revision::dry_run_rollback(self.context.api(&Gvr::DAEMON_SETS), set, revision).await?;
         Ok(then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical()))
     }
 
@@ -202,7 +183,7 @@ impl DaemonSets {
         let minor = self.context.features.minor;
         let name = format!("{}-{}", set.metadata.name, template.hash(collisions, minor));
         let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions, minor };
-        revision::create(&self.context.client, &Gvr::DAEMON_SETS, &set.metadata, new).await
+        revision::create(self.context.api(&Gvr::DAEMON_SETS), &set.metadata, new).await
     }
 
     /// Whether the backoff of a node has ended. Otherwise the DaemonSet is queued for its end.
@@ -229,19 +210,15 @@ impl DaemonSets {
         }
         let meta = &set.metadata;
         for pod in &plan.finished {
+            let found = format!("daemon pod {} on node {}", pod.metadata.key(), pod.node);
             if pod.phase == Phase::Succeeded {
-                let message = format!(
-                    "Found succeeded daemon pod {} on node {}, will try to delete it",
-                    pod.metadata.key(),
-                    pod.node
-                );
+                let message = format!("Found succeeded {found}, will try to delete it");
                 self.events.normal(&Gvr::DAEMON_SETS, meta, "SucceededDaemonPod", &message);
-                continue;
+            } else {
+                let message = format!("Found failed {found}, will try to kill it");
+                self.events.warning(&Gvr::DAEMON_SETS, meta, "FailedDaemonPod", &message);
+                self.note_failure(key, &pod.node);
             }
-            let message =
-                format!("Found failed daemon pod {} on node {}, will try to kill it", pod.metadata.key(), pod.node);
-            self.events.warning(&Gvr::DAEMON_SETS, meta, "FailedDaemonPod", &message);
-            self.note_failure(key, &pod.node);
         }
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
         let body = pod_body(set, hash);
@@ -268,7 +245,7 @@ impl DaemonSets {
         if *status == set.status {
             return Ok(());
         }
-        let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
+        let status = json!({
             "currentNumberScheduled": status.current_number_scheduled,
             "numberMisscheduled": status.number_misscheduled,
             "desiredNumberScheduled": status.desired_number_scheduled,
@@ -277,18 +254,14 @@ impl DaemonSets {
             "updatedNumberScheduled": or_null(status.updated_number_scheduled),
             "numberAvailable": or_null(status.number_available),
             "numberUnavailable": or_null(status.number_unavailable),
-        }});
-        control::patch_status(&self.context.client, &Gvr::DAEMON_SETS, &set.metadata, &patch).await
+        });
+        self.context.api(&Gvr::DAEMON_SETS).set_status(&set.metadata, status).await
     }
 }
 
+queued!(DaemonSets, "daemonset");
+
 impl Controller for DaemonSets {
-    const NAME: &'static str = "daemonset";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(set) = self.context.daemon_sets.get(key) else { return Ok(None) };
         if set.metadata.is_terminating() {
@@ -303,7 +276,7 @@ impl Controller for DaemonSets {
         let pods = self.claimed(&set).await?;
         let Some(hash) = self.keep_history(&set, &pods).await? else { return Ok(None) };
         let requirements = NodeRequirements::of(&set.spec.template.value());
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let may_retry = |node: &str| self.may_retry(key, node);
         let nodes = self.context.nodes.all();
         let pause = INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));

@@ -21,7 +21,6 @@ const NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSche
 
 /// Node requirements of a pod template.
 #[json_view]
-#[derive(Debug)]
 pub(super) struct NodeRequirements {
     node_name: String,
     node_selector: StringMap,

@@ -15,22 +15,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::{Object, apps};
-use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::context::{ControllerContext, join};
 use crate::control::{self, or_null};
-use crate::controller::Controller;
-use crate::dependents::Candidates;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::ownership;
 use crate::replicaset::deployment_key;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
-use crate::view::{AnyObject, Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, since_epoch};
+use crate::view::{AnyObject, Deployment, DeploymentStatus, ReplicaSet, TEMPLATE_HASH, now_seconds};
 use dropped_fields::DroppedFields;
 use plan::Plan;
 use planner::{NewSet, ReplicaSetPlan};
@@ -95,17 +92,15 @@ impl Deployments {
             && set.metadata.controller().is_none()
         {
             let candidates = self.context.deployments_by_namespace.get(&set.metadata.namespace);
-            for deployment in candidates.iter().filter(|each| each.spec.selector.matches(&set.metadata.labels)) {
-                self.queue.add(deployment.metadata.key().into());
-            }
+            self.queue_each(candidates.into_iter().filter(|each| each.spec.selector.matches(&set.metadata.labels)));
         }
     }
 
     async fn claimed(&self, deployment: &Deployment) -> Result<Vec<Arc<ReplicaSet>>, Error> {
         let meta = &deployment.metadata;
-        let Candidates { owned, orphans } = self.context.replica_sets_by_owner.candidates(meta);
-        let claims = ownership::compare(meta, &deployment.spec.selector, owned, orphans);
-        ownership::apply(&self.context.client, &Gvr::REPLICA_SETS, &Gvr::DEPLOYMENTS, meta, claims).await
+        let candidates = self.context.replica_sets_by_owner.candidates(meta);
+        let claims = ownership::compare(meta, &deployment.spec.selector, candidates);
+        ownership::apply(self.context.api(&Gvr::REPLICA_SETS), &Gvr::DEPLOYMENTS, meta, claims).await
     }
 
     /// Stores the Deployment and its ReplicaSets again with current defaults, if the templates may differ only by
@@ -119,15 +114,14 @@ impl Deployments {
         if !sets.iter().any(|set| may_equal(set)) {
             return Ok(None);
         }
-        let client = &self.context.client;
         let mut rewritten = Vec::with_capacity(sets.len());
         for set in sets {
             rewritten.push(match may_equal(set) {
-                true => control::rewrite(client, &Gvr::REPLICA_SETS, &set.metadata).await?,
+                true => self.context.api(&Gvr::REPLICA_SETS).rewrite(&set.metadata).await?,
                 false => set.clone(),
             });
         }
-        let deployment = control::rewrite(client, &Gvr::DEPLOYMENTS, &deployment.metadata).await?;
+        let deployment = self.context.api(&Gvr::DEPLOYMENTS).rewrite(&deployment.metadata).await?;
         Ok(Some((deployment, rewritten)))
     }
 
@@ -149,7 +143,7 @@ impl Deployments {
             self.events.normal(&Gvr::DEPLOYMENTS, &deployment.metadata, "ScalingReplicaSet", message);
         }
         for at in &plan.remove {
-            control::delete(&self.context.client, &Gvr::REPLICA_SETS, &plan.members[*at].set.metadata).await?;
+            self.context.api(&Gvr::REPLICA_SETS).delete(&plan.members[*at].set.metadata).await?;
         }
         let is_intermediate = plan.revision.is_none() && status::is_intermediate(deployment, &plan.status);
         if let Some(delay) = self.status_delay.remaining(key, is_intermediate) {
@@ -169,7 +163,7 @@ impl Deployments {
         if let Some(template) = &rollback.template {
             *whole.spec_mut().template_mut() = template.clone().into();
         }
-        client.update::<IgnoredAny>(&Gvr::DEPLOYMENTS, &meta.namespace, &meta.name, "", &whole).await?;
+        self.context.api(&Gvr::DEPLOYMENTS).update(meta, "", &whole).await?;
         let record = if rollback.template.is_some() { Events::normal } else { Events::warning };
         record(&self.events, &Gvr::DEPLOYMENTS, meta, rollback.reason, &rollback.message);
         Ok(())
@@ -185,7 +179,7 @@ impl Deployments {
         if !member.annotations.is_empty() {
             *AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut() = json!(member.annotations).into();
         }
-        control::patch(&self.context.client, &Gvr::REPLICA_SETS, meta, &patch).await
+        self.context.api(&Gvr::REPLICA_SETS).patch(meta, &patch).await
     }
 
     async fn create_set(
@@ -197,7 +191,7 @@ impl Deployments {
         let meta = &deployment.metadata;
         let client = &self.context.client;
         let body = set_body(deployment, new);
-        let created = client.create::<IgnoredAny>(&Gvr::REPLICA_SETS, &meta.namespace, &body).await;
+        let created = self.context.api(&Gvr::REPLICA_SETS).create(&meta.namespace, &body).await;
         let error = match created {
             Ok(_) => return Ok(()),
             Err(error) if error.is_already_exists() => {
@@ -224,7 +218,7 @@ impl Deployments {
         let message = format!("Failed to create new replica set {:?}: {error}", new.name);
         self.events.warning(&Gvr::DEPLOYMENTS, meta, "ReplicaSetCreateError", &message);
         *status = deployment.status.clone();
-        status::note_failed(deployment, status, message, since_epoch(clock::now()));
+        status::note_failed(deployment, status, message, now_seconds());
         Err(error.into())
     }
 
@@ -263,19 +257,15 @@ impl Deployments {
                 json!({revision::REVISION: revision}).into();
         }
         let meta = &deployment.metadata;
-        control::patch_status(&self.context.client, &Gvr::DEPLOYMENTS, meta, &patch).await?;
+        self.context.api(&Gvr::DEPLOYMENTS).patch_status(meta, &patch).await?;
         self.statuses.written(&meta.key().into(), &meta.resource_version);
         Ok(())
     }
 }
 
+queued!(Deployments, "deployment");
+
 impl Controller for Deployments {
-    const NAME: &'static str = "deployment";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(mut deployment) = self.context.deployments.get(key) else {
             self.status_delay.forget(key);
@@ -299,7 +289,7 @@ impl Controller for Deployments {
         deployment = self.dropped_fields.known(key, &deployment, &sets).unwrap_or(deployment);
         let has_live_pods =
             |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, self.context.features, now);
         if let Some(delay) = self.set_writes.until_observed(key, &plan.basis().unwrap_or_default()) {
             return Ok(Some(delay));
@@ -328,21 +318,14 @@ fn set_body(deployment: &Deployment, new: &NewSet) -> Value {
     template.metadata_mut().labels_mut().insert(TEMPLATE_HASH, new.hash.as_str());
     let mut selector = deployment.spec.selector.clone();
     selector.match_labels.insert(TEMPLATE_HASH.into(), new.hash.clone());
-    json!({
-        "apiVersion": Gvr::REPLICA_SETS.api_version(),
-        "kind": Gvr::REPLICA_SETS.kind,
-        "metadata": {
-            "name": new.name,
-            "namespace": deployment.metadata.namespace,
-            "labels": template.metadata().labels(),
-            "annotations": new.annotations,
-            "ownerReferences": [control::controller_ref(&Gvr::DEPLOYMENTS, &deployment.metadata)],
-        },
+    let set = json!({
+        "metadata": {"name": new.name, "labels": template.metadata().labels(), "annotations": new.annotations},
         "spec": {
             "replicas": new.replicas,
             "minReadySeconds": deployment.spec.min_ready_seconds,
             "selector": selector,
             "template": template,
         },
-    })
+    });
+    control::dependent(&Gvr::REPLICA_SETS, &Gvr::DEPLOYMENTS, &deployment.metadata, set)
 }

@@ -30,6 +30,11 @@ impl ReplicaSetPlan {
         self.annotations.get(name).or_else(|| self.set.metadata.annotations.get(name)).map(String::as_str)
     }
 
+    /// Returns the new value of an annotation with a number.
+    pub(super) fn number(&self, name: &str) -> Option<i64> {
+        self.annotation(name)?.parse().ok()
+    }
+
     /// Sets an annotation if its value changes.
     pub(super) fn annotate(&mut self, name: &str, value: &str) {
         if self.annotation(name) != Some(value) {

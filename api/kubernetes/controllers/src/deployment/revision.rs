@@ -20,7 +20,7 @@ pub(super) const OWN: [&str; 6] =
 
 /// Returns the revision of a ReplicaSet, or 0.
 pub(super) fn of(member: &ReplicaSetPlan) -> i64 {
-    member.annotation(REVISION).and_then(|text| text.parse().ok()).unwrap_or(0)
+    member.number(REVISION).unwrap_or(0)
 }
 
 /// Returns the next revision: the highest revision of the older ReplicaSets plus 1.
@@ -44,11 +44,8 @@ pub(super) fn annotate(deployment: &Deployment, member: &mut ReplicaSetPlan, rev
         return;
     }
     if before > 0 {
-        let mut history: Vec<String> = member
-            .annotation(HISTORY)
-            .filter(|text| !text.is_empty())
-            .map(|text| text.split(',').map(str::to_string).collect())
-            .unwrap_or_default();
+        let earlier = member.annotation(HISTORY).filter(|text| !text.is_empty());
+        let mut history: Vec<String> = earlier.iter().flat_map(|text| text.split(',')).map(str::to_string).collect();
         history.push(before.to_string());
         while history.len() > 1 && history.iter().map(|entry| entry.len() + 1).sum::<usize>() > MAX_HISTORY {
             history.remove(0);

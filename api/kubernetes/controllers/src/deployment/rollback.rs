@@ -44,11 +44,8 @@ pub(super) fn requested(deployment: &Deployment, sets: &[Arc<ReplicaSet>]) -> Op
                 .extend(set.metadata.annotations.clone().into_iter().filter(|(name, _)| !OWN.contains(&name.as_str())));
             let mut template = set.spec.template.pod();
             template.metadata_mut().labels_mut().remove(TEMPLATE_HASH);
-            (
-                Some(template.into()),
-                "DeploymentRollback",
-                format!("Rolled back deployment {:?} to revision {number}", meta.name),
-            )
+            let message = format!("Rolled back deployment {:?} to revision {number}", meta.name);
+            (Some(template.into()), "DeploymentRollback", message)
         }
     };
     Some(Rollback { annotations: json!(annotations), template, reason, message })

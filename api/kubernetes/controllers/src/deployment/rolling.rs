@@ -1,6 +1,6 @@
 //! Update strategies `RollingUpdate` and `Recreate`.
 
-use super::planner::Planner;
+use super::planner::{Planner, ReplicaSetPlan};
 use crate::view::ReplicaSet;
 
 /// Plans one step of a rolling update: scales up the new ReplicaSet or scales down the old ones, never both.
@@ -69,35 +69,22 @@ fn shrink(planner: &mut Planner, new: usize) -> bool {
         return false;
     }
     let available_before = planner.available();
-    let unhealthy = drop_unhealthy(planner, &old, budget);
-    let healthy = drop_healthy(planner, &old, available_before - least);
+    // Unavailable pods go first, because this does not reduce availability.
+    let unhealthy = drop_pods(planner, &old, budget, |member| member.replicas - member.set.status.available_replicas);
+    // Available ones follow, as far as more than the required minimum are available.
+    let healthy = drop_pods(planner, &old, available_before - least, |member| member.replicas);
     unhealthy || healthy
 }
 
-/// Removes unavailable pods first, because this does not reduce availability.
-fn drop_unhealthy(planner: &mut Planner, old: &[usize], budget: i64) -> bool {
+/// Removes up to `budget` pods from the old ReplicaSets, and from each at most its `spare` ones.
+fn drop_pods(planner: &mut Planner, old: &[usize], budget: i64, spare: fn(&ReplicaSetPlan) -> i64) -> bool {
     let mut left = budget;
     let mut shrunk = false;
     for at in old {
-        let member = &planner.members[*at];
-        let unhealthy = (member.replicas - member.set.status.available_replicas).min(left).max(0);
-        if unhealthy > 0 {
-            left -= unhealthy;
-            shrunk |= planner.resize(*at, planner.members[*at].replicas - unhealthy);
-        }
-    }
-    shrunk
-}
-
-/// Removes available pods, as far as more than the required minimum are available.
-fn drop_healthy(planner: &mut Planner, old: &[usize], surplus: i64) -> bool {
-    let mut left = surplus;
-    let mut shrunk = false;
-    for at in old {
-        let healthy = planner.members[*at].replicas.min(left);
-        if healthy > 0 {
-            left -= healthy;
-            shrunk |= planner.resize(*at, planner.members[*at].replicas - healthy);
+        let dropped = spare(&planner.members[*at]).min(left);
+        if dropped > 0 {
+            left -= dropped;
+            shrunk |= planner.resize(*at, planner.members[*at].replicas - dropped);
         }
     }
     shrunk

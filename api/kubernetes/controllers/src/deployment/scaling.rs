@@ -8,10 +8,7 @@ use super::planner::{DESIRED, MAX, Planner};
 pub(super) fn is_due(planner: &Planner) -> bool {
     let wanted = planner.deployment.replicas();
     let mut active = planner.members.iter().filter(|member| member.replicas > 0);
-    active.any(|member| {
-        let desired = member.annotation(DESIRED).and_then(|text| text.parse::<i64>().ok());
-        desired.is_some_and(|desired| desired != wanted)
-    })
+    active.any(|member| member.number(DESIRED).is_some_and(|desired| desired != wanted))
 }
 
 /// Scales the ReplicaSets.
@@ -46,7 +43,7 @@ fn is_saturated(planner: &Planner) -> bool {
     let wanted = planner.deployment.replicas();
     planner.new.is_some_and(|new| {
         let member = &planner.members[new];
-        let desired = member.annotation(DESIRED).and_then(|text| text.parse::<i64>().ok());
+        let desired = member.number(DESIRED);
         member.replicas == wanted && desired == Some(wanted) && member.set.status.available_replicas == wanted
     })
 }
@@ -85,8 +82,7 @@ fn share(planner: &Planner, at: usize, allowed: i64, left: i64, growing: bool) -
     let fraction = if planner.deployment.replicas() == 0 {
         -member.replicas
     } else {
-        let recorded = member.annotation(MAX).and_then(|text| text.parse::<i64>().ok());
-        let before = recorded.unwrap_or(planner.deployment.status.replicas).max(1);
+        let before = member.number(MAX).unwrap_or(planner.deployment.status.replicas).max(1);
         // Rounded to the nearest integer, halves up.
         (2 * member.replicas * allowed + before) / (2 * before) - member.replicas
     };

@@ -7,20 +7,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::json_view;
+use kelson_wire::keyed;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, ListParams, ObjectMeta};
-use kelson_wire::{clock, keyed};
+use kelson_wire::kube::{Gvr, ObjectMeta};
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::json;
 
 use crate::context::{ControllerContext, join};
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-use crate::view::{AllocatedDevice, Pod, ResourceClaim, Seconds, Taint, seconds, since_epoch};
+use crate::view::{AllocatedDevice, Pod, ResourceClaim, Seconds, Taint, now_seconds, seconds};
 use rule::{RuleImpact, TaintRule};
 
 /// Time for which changes of pods are collected before the status of a rule is written.
@@ -28,14 +28,12 @@ const STATUS_DELAY: Duration = Duration::from_secs(1);
 
 /// A ResourceSlice with the names and taints of its devices.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct TaintedSlice {
     metadata: ObjectMeta,
     spec: SliceSpec,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct SliceSpec {
     driver: String,
     pool: Pool,
@@ -43,14 +41,12 @@ struct SliceSpec {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Pool {
     name: String,
     generation: i64,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Device {
     name: String,
     taints: Vec<Taint>,
@@ -105,17 +101,13 @@ pub(crate) struct DeviceTaintEviction {
 impl DeviceTaintEviction {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<DeviceTaintEviction> {
-        let slices = context.watch::<TaintedSlice>(Gvr::RESOURCE_SLICES, ListParams::default());
+        let slices = context.watch::<TaintedSlice>(Gvr::RESOURCE_SLICES);
         let gvr = context.features.served(Gvr::DEVICE_TAINT_RULES);
         // An informer that is not started stays empty.
-        let rules = if context.features.device_taint_rules {
-            context.watch(gvr, ListParams::default())
-        } else {
-            Informer::new(gvr)
-        };
+        let rules = if context.features.device_taint_rules { context.watch(gvr) } else { Informer::new(gvr) };
         let this = Arc::new(DeviceTaintEviction {
             context: context.clone(),
-            claims: context.watch(Gvr::RESOURCE_CLAIMS, ListParams::default()),
+            claims: context.watch(Gvr::RESOURCE_CLAIMS),
             slices_by_pool: slices.index(|slice| Some(join(&slice.spec.driver, &slice.spec.pool.name))),
             rules,
             evictions: Mutex::default(),
@@ -148,16 +140,13 @@ impl DeviceTaintEviction {
             if delta.new.is_some() {
                 this.evictions.lock().entry(rule.metadata.uid.clone()).or_default();
                 this.queue.add(rule.metadata.name.clone());
-                for claim in this.claims.all().iter().filter(|claim| rule_eviction_time(rule, claim).is_some()) {
-                    this.queue.add(claim.metadata.key().into());
-                }
+                let claims = this.claims.all().into_iter();
+                this.queue_each(claims.filter(|claim| rule_eviction_time(rule, claim).is_some()));
             }
         });
         this.on_change(&slices, move |this, delta| {
             let spec = &delta.latest().spec;
-            for claim in claims_by_pool.get(&join(&spec.driver, &spec.pool.name)) {
-                this.queue.add(claim.metadata.key().into());
-            }
+            this.queue_each(claims_by_pool.get(&join(&spec.driver, &spec.pool.name)));
         });
         this.on_change(&context.pods, |this, delta| {
             let pod = delta.latest();
@@ -230,19 +219,14 @@ impl DeviceTaintEviction {
 
     async fn write_status(&self, rule: &TaintRule) -> Result<(), Error> {
         let Some(conditions) = rule.new_conditions(&self.impact(rule)) else { return Ok(()) };
-        let patch = json!({"metadata": control::guard(&rule.metadata), "status": {"conditions": conditions}});
         let gvr = self.context.features.served(Gvr::DEVICE_TAINT_RULES);
-        control::patch_status(&self.context.client, &gvr, &rule.metadata, &patch).await
+        self.context.api(&gvr).set_status_if_unchanged(&rule.metadata, json!({"conditions": conditions})).await
     }
 }
 
+queued!(DeviceTaintEviction, "device taint eviction");
+
 impl Controller for DeviceTaintEviction {
-    const NAME: &'static str = "device taint eviction";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if let Some(rule) = self.rules.get(key) {
             return self.write_status(&rule).await.map(|()| None);
@@ -256,7 +240,7 @@ impl Controller for DeviceTaintEviction {
             eviction_time(device, &self.slices_by_pool.get(&join(&device.driver, &device.pool)))
         };
         let Some(at) = claim.devices().iter().filter_map(time).chain(of_rules).min() else { return Ok(None) };
-        let left = at - since_epoch(clock::now());
+        let left = at - now_seconds();
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }

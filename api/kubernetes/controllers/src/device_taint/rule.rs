@@ -15,7 +15,6 @@ const IN_PROGRESS: &str = "EvictionInProgress";
 
 /// A DeviceTaintRule.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct TaintRule {
     pub metadata: ObjectMeta,
     pub spec: RuleSpec,
@@ -24,14 +23,12 @@ pub(crate) struct TaintRule {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct RuleSpec {
     device_selector: DeviceTaintSelector,
     pub taint: Taint,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct RuleStatus {
     conditions: Vec<Condition>,
 }

@@ -7,17 +7,16 @@ mod stale;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-use crate::view::{DisruptionBudget, DisruptionBudgetStatus, Pod, since_epoch};
+use crate::view::{DisruptionBudget, DisruptionBudgetStatus, Pod, now_seconds};
 pub(crate) use stale::StaleDisruptions;
 
 /// Minimum time between two runs for one budget, so that changes of several pods cause one status update.
@@ -32,6 +31,10 @@ pub(crate) struct Disruptions {
     events: Events,
 }
 
+fn selects(budget: &DisruptionBudget, pod: &Pod) -> bool {
+    budget.spec.selector.as_ref().is_some_and(|selector| selector.matches(&pod.labels))
+}
+
 impl Disruptions {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Disruptions> {
@@ -43,20 +46,12 @@ impl Disruptions {
         this.on_change(&context.disruption_budgets, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
         this.on_change(&context.pods, |this, delta| {
             let budgets = this.context.disruption_budgets_by_namespace.get(&delta.latest().metadata.namespace);
-            for budget in budgets {
-                let selects = |pod: &Arc<Pod>| {
-                    budget.spec.selector.as_ref().is_some_and(|selector| selector.matches(&pod.labels))
-                };
-                if [&delta.old, &delta.new].into_iter().flatten().any(selects) {
-                    this.queue.add(budget.metadata.key().into());
-                }
-            }
+            let pods = || delta.old.iter().chain(&delta.new);
+            this.queue_each(budgets.into_iter().filter(|budget| pods().any(|pod| selects(budget, pod))));
         });
         this
     }
-}
 
-impl Disruptions {
     /// Warns of pods that make a new status unreliable.
     fn warn_of_pods(&self, budget: &DisruptionBudget, pods: &[Arc<Pod>], status: &DisruptionBudgetStatus) {
         if plan::needs_scale(budget) && pods.iter().any(|pod| pod.controller().is_none()) {
@@ -78,27 +73,24 @@ impl Disruptions {
     }
 }
 
+queued!(Disruptions, "disruption");
+
 impl Controller for Disruptions {
-    const NAME: &'static str = "disruption";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(budget) = self.context.disruption_budgets.get(key) else { return Ok(None) };
         let mut pods = match &budget.spec.selector {
             Some(_) => self.context.pods_by_labels.in_namespace(&budget.metadata.namespace),
             None => Vec::new(),
         };
-        pods.retain(|pod| budget.spec.selector.as_ref().is_some_and(|selector| selector.matches(&pod.labels)));
-        let is_new = budget.status.observed_generation != budget.metadata.generation.unwrap_or(0);
+        pods.retain(|pod| selects(&budget, pod));
+        let meta = &budget.metadata;
+        let is_new = budget.status.observed_generation != meta.generation.unwrap_or(0);
         if pods.is_empty() && is_new {
-            self.events.normal(&Gvr::DISRUPTION_BUDGETS, &budget.metadata, "NoPods", "No matching pods found");
+            self.events.normal(&Gvr::DISRUPTION_BUDGETS, meta, "NoPods", "No matching pods found");
         }
         let scale = if plan::needs_scale(&budget) { scale::total(&self.context, &pods).await } else { Ok(0) };
         let scale = scale.map_err(|error| error.to_string());
-        let (status, recheck) = plan::plan(&budget, &pods, &scale, since_epoch(clock::now()));
+        let (status, recheck) = plan::plan(&budget, &pods, &scale, now_seconds());
         let recheck = if scale.is_ok() { recheck } else { Some(SCALE_RETRY) };
         if status == budget.status {
             return Ok(recheck);
@@ -106,33 +98,19 @@ impl Controller for Disruptions {
         self.warn_of_pods(&budget, &pods, &status);
         if let Err(reason) = &scale {
             let message = format!("Failed to calculate the number of expected pods: {reason}");
-            self.events.warning(
-                &Gvr::DISRUPTION_BUDGETS,
-                &budget.metadata,
-                "CalculateExpectedPodCountFailed",
-                &message,
-            );
+            self.events.warning(&Gvr::DISRUPTION_BUDGETS, meta, "CalculateExpectedPodCountFailed", &message);
         }
-        // `null` removes the entries of deleted pods.
-        let mut disrupted = json!(status.disrupted_pods);
-        for name in budget.status.disrupted_pods.keys().filter(|name| !status.disrupted_pods.contains_key(*name)) {
-            disrupted[name] = Value::Null;
-        }
-        let meta = &budget.metadata;
-        // An eviction changes the status too, so the resource version must match.
-        let patch = json!({
-            "metadata": control::guard(meta),
-            "status": {
-                "observedGeneration": status.observed_generation,
-                "disruptedPods": disrupted,
-                "disruptionsAllowed": status.disruptions_allowed,
-                "currentHealthy": status.current_healthy,
-                "desiredHealthy": status.desired_healthy,
-                "expectedPods": status.expected_pods,
-                "conditions": status.conditions,
-            },
+        let status = json!({
+            "observedGeneration": status.observed_generation,
+            "disruptedPods": control::map_patch(&budget.status.disrupted_pods, &status.disrupted_pods),
+            "disruptionsAllowed": status.disruptions_allowed,
+            "currentHealthy": status.current_healthy,
+            "desiredHealthy": status.desired_healthy,
+            "expectedPods": status.expected_pods,
+            "conditions": status.conditions,
         });
-        control::patch_status(&self.context.client, &Gvr::DISRUPTION_BUDGETS, meta, &patch).await?;
+        // An eviction changes the status too, so the resource version must match.
+        self.context.api(&Gvr::DISRUPTION_BUDGETS).set_status_if_unchanged(meta, status).await?;
         Ok(recheck)
     }
 }

@@ -74,11 +74,9 @@ async fn read(
         let name = if group.is_empty() { plural.to_string() } else { format!("{plural}.{group}") };
         return Err(Error::Invalid(format!("{name} does not implement the scale subresource")));
     }
-    match context.client.get_path::<Scale>(&resource.gvr.path(namespace, &owner.name, "scale"), &[]).await {
-        Ok(scale) => {
-            Ok((scale.metadata().uid() == owner.uid).then(|| (owner.uid.as_str().into(), scale.spec().replicas())))
-        }
-        Err(error) if error.is_not_found() => Ok(None),
-        Err(error) => Err(error.into()),
-    }
+    let scale: Scale = match context.client.get_path(&resource.gvr.path(namespace, &owner.name, "scale"), &[]).await {
+        Err(error) if error.is_not_found() => return Ok(None),
+        found => found?,
+    };
+    Ok((scale.metadata().uid() == owner.uid).then(|| (owner.uid.as_str().into(), scale.spec().replicas())))
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::routes::ZONE;
-use crate::view::{Endpoint, EndpointHints, HintTarget, Node, Service, condition};
+use crate::view::{Endpoint, EndpointHints, HintTarget, Node, Service, is_true};
 
 /// Annotations that ask for Topology Aware Routing. The first one that is present decides.
 const MODES: [&str; 2] = ["service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode"];
@@ -40,7 +40,7 @@ pub(super) fn prefer_close(service: &Service, endpoints: &mut [&mut Endpoint]) {
 /// Returns the zone and the allocatable CPU of a node. `None` if the node does not count.
 pub(super) fn capacity(node: &Node) -> Option<(&str, i64)> {
     let labels = &node.metadata.labels;
-    let is_ready = condition(&node.conditions, "Ready").is_some_and(|ready| ready.status == "True");
+    let is_ready = is_true(&node.conditions, "Ready");
     let counts = is_ready && !CONTROL_PLANE.iter().any(|label| labels.contains_key(*label));
     counts.then(|| (labels.get(ZONE).map_or("", String::as_str), node.cpu))
 }

@@ -11,14 +11,12 @@ use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectKey, ObjectMeta};
 use rustc_hash::FxHashMap;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use super::SLICE_MANAGED_BY;
-use crate::config::Config;
+use super::{LEADER, SLICE_MANAGED_BY};
 use crate::context::{ControllerContext, SERVICE_NAME, join};
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
@@ -28,8 +26,6 @@ use crate::view::{Endpoint, EndpointConditions, EndpointPort, EndpointSlice, Tar
 const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 /// Label of Endpoints that are not mirrored.
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
-/// Annotation of Endpoints that are used for leader election.
-const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// Annotations that are not copied.
 const OWN_ANNOTATIONS: [&str; 2] =
     ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
@@ -39,14 +35,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 
 /// An Endpoints object with its addresses.
 #[json_view]
-#[derive(Debug)]
 struct Source {
     metadata: ObjectMeta,
     subsets: Vec<Subset>,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Subset {
     addresses: Vec<Address>,
     not_ready_addresses: Vec<Address>,
@@ -54,7 +48,6 @@ struct Subset {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Address {
     ip: String,
     #[serde(deserialize_with = "null_default")]
@@ -220,18 +213,16 @@ pub(crate) struct EndpointMirror {
     events: Events,
     /// Created slices that the cache does not contain yet.
     expectations: Expectations,
-    max_addresses: usize,
 }
 
 impl EndpointMirror {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<EndpointMirror> {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<EndpointMirror> {
         let this = Arc::new(EndpointMirror {
             context: context.clone(),
             queue: WorkQueue::new(INTERVAL),
             events: Events::new(&context.client, "endpoint-slice-mirroring-controller"),
             expectations: Expectations::default(),
-            max_addresses: config.mirroring_max_endpoints_per_subset,
         });
         this.on_change(&context.services, |this, delta| {
             let has_selector = |service: &Arc<crate::view::Service>| !service.spec.selector.is_empty();
@@ -275,33 +266,28 @@ impl EndpointMirror {
             return Ok(None);
         }
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let source = control::get_live::<Source>(&self.context.client, &Gvr::ENDPOINTS, namespace, name).await?;
+        let source = self.context.api(&Gvr::ENDPOINTS).get_live::<Source>(namespace, name).await?;
         Ok(source.filter(|source| !source.metadata.is_terminating()))
     }
 
     async fn write(&self, key: &Key, source: &ObjectMeta, slice: &Mirrored) -> Result<(), Error> {
-        let client = &self.context.client;
         let (labels, annotations) = metadata(source);
-        let mut body = discovery::EndpointSlice::from(json!({
-            "apiVersion": Gvr::ENDPOINT_SLICES.api_version(), "kind": Gvr::ENDPOINT_SLICES.kind,
-            "metadata": {
-                "namespace": source.namespace, "labels": labels, "annotations": annotations,
-                "ownerReferences": [control::controller_ref(&Gvr::ENDPOINTS, source)],
-            },
+        let body = json!({
+            "metadata": {"labels": labels, "annotations": annotations},
             "addressType": slice.family, "ports": slice.ports, "endpoints": endpoints_value(&slice.endpoints),
-        }));
+        });
+        let body = control::dependent(&Gvr::ENDPOINT_SLICES, &Gvr::ENDPOINTS, source, body);
+        let mut body = discovery::EndpointSlice::from(body);
         if let Some(existing) = &slice.existing {
             let meta = &existing.metadata;
             body.metadata_mut().set_name(&*meta.name);
             body.metadata_mut().set_uid(&*meta.uid);
             body.metadata_mut().set_resource_version(&*meta.resource_version);
-            let namespace = &meta.namespace;
-            client.update::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, namespace, &meta.name, "", &body).await?;
-            return Ok(());
+            return self.context.api(&Gvr::ENDPOINT_SLICES).update(meta, "", &body).await;
         }
         body.metadata_mut().set_generate_name(format!("{}-", source.name));
         self.expectations.expect(key, 1, []);
-        match client.create::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, &source.namespace, &body).await {
+        match self.context.api(&Gvr::ENDPOINT_SLICES).create(&source.namespace, &body).await {
             Ok(_) => Ok(()),
             Err(error) => {
                 self.expectations.created(key, 1);
@@ -311,13 +297,9 @@ impl EndpointMirror {
     }
 }
 
+queued!(EndpointMirror, "endpoint slice mirroring");
+
 impl Controller for EndpointMirror {
-    const NAME: &'static str = "endpoint slice mirroring";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if !self.expectations.satisfied(key) {
             // The missing event causes the next run.
@@ -327,11 +309,12 @@ impl Controller for EndpointMirror {
         existing.retain(|slice| slice.metadata.labels.get(SLICE_MANAGED_BY).is_some_and(|one| one == MANAGER));
         let Some(source) = self.source(key).await? else {
             for slice in existing {
-                control::delete(&self.context.client, &Gvr::ENDPOINT_SLICES, &slice.metadata).await?;
+                self.context.api(&Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
             }
             return Ok(None);
         };
-        let plan = plan(&source, existing, self.max_addresses);
+        let limit = self.context.config.mirroring_max_endpoints_per_subset;
+        let plan = plan(&source, existing, limit);
         let warn = |reason, message: String| {
             self.events.warning(&Gvr::ENDPOINTS, &source.metadata, reason, &message);
         };
@@ -343,7 +326,7 @@ impl Controller for EndpointMirror {
             let message = format!(
                 "A max of {} addresses can be mirrored to EndpointSlices per Endpoints subset. {} addresses were \
                  skipped",
-                self.max_addresses, plan.skipped
+                limit, plan.skipped
             );
             warn("TooManyAddressesToMirror", message);
         }
@@ -351,7 +334,7 @@ impl Controller for EndpointMirror {
             self.write(key, &source.metadata, slice).await?;
         }
         for slice in &plan.delete {
-            control::delete(&self.context.client, &Gvr::ENDPOINT_SLICES, &slice.metadata).await?;
+            self.context.api(&Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
         }
         Ok(None)
     }

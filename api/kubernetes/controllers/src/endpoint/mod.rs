@@ -19,10 +19,9 @@ use serde::Serialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::config::Config;
 use crate::context::{ControllerContext, SERVICE_NAME, join};
-use crate::control;
-use crate::controller::Controller;
+use crate::control::{self, ResourceClient};
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
@@ -70,7 +69,6 @@ pub(crate) struct EndpointWriter {
     /// Clients for the two resources. `None` for one that is not written.
     slices: Option<Client>,
     endpoints: Option<Client>,
-    max_endpoints_per_slice: usize,
     selection: Selection,
     queue: WorkQueue,
     own_writes: OwnWrites,
@@ -85,29 +83,21 @@ impl EndpointWriter {
     /// Creates the controller and registers it with the shared informers.
     pub(crate) fn new(
         context: &Arc<ControllerContext>,
-        config: &Config,
         slices: Option<Client>,
         endpoints: Option<Client>,
     ) -> Arc<EndpointWriter> {
         let this = Arc::new(EndpointWriter {
             context: context.clone(),
             selection: Selection::new(context),
-            queue: WorkQueue::new(config.endpoint_updates_batch_period.max(MIN_INTERVAL)),
+            queue: WorkQueue::new(context.config.endpoint_updates_batch_period.max(MIN_INTERVAL)),
             own_writes: OwnWrites::default(),
             removal_delay: StatusDelay::default(),
             events: Events::new(slices.as_ref().unwrap_or(&context.client), "endpoint-slice-controller"),
             slices,
             endpoints,
-            max_endpoints_per_slice: config.max_endpoints_per_slice.max(1),
             expectations: Expectations::default(),
         });
-        this.on_change(&context.services, |this, delta| {
-            let key: Key = delta.latest().metadata.key().into();
-            if delta.new.is_none() {
-                this.expectations.forget(&key);
-            }
-            this.queue.add(key);
-        });
+        this.queue_owners(&context.services, |this| &this.expectations);
         this.on_change(&context.slices, |this, delta| {
             let slice = delta.latest();
             let service = slice.metadata.labels.get(SERVICE_NAME);
@@ -150,7 +140,7 @@ impl EndpointWriter {
         this.on_change(&context.nodes, move |this, delta| {
             let [old, new] = [&delta.old, &delta.new].map(|node| node.as_deref().and_then(hints::capacity));
             if old != new {
-                automatic.get(&()).iter().for_each(|service| this.queue.add(service.metadata.key().into()));
+                this.queue_each(automatic.get(&()));
             }
         });
         this.on_change(&context.pods, Self::pod_changed);
@@ -170,9 +160,7 @@ impl EndpointWriter {
             return;
         }
         let old = delta.old.as_ref().filter(|old| delta.new.as_ref().is_none_or(|new| new.labels != old.labels));
-        for service in old.into_iter().chain(&delta.new).flat_map(|pod| self.selection.services_of(pod)) {
-            self.queue.add(service.metadata.key().into());
-        }
+        self.queue_each(old.into_iter().chain(&delta.new).flat_map(|pod| self.selection.services_of(pod)));
     }
 
     /// Sets the hints of all endpoints. `had_hints`: whether the existing slices have some.
@@ -232,8 +220,9 @@ impl EndpointWriter {
         let mut groups = routes::groups(service, &pods, &zone);
         let had_hints = existing.iter().flat_map(|slice| &slice.endpoints).any(|endpoint| endpoint.hints.is_some());
         self.add_hints(service, &mut groups, had_hints);
+        let capacity = self.context.config.max_endpoints_per_slice.max(1);
         let Changes { create, mut update, delete } =
-            slices::reconcile(groups, &routes::families(service), existing, self.max_endpoints_per_slice);
+            slices::reconcile(groups, &routes::families(service), existing, capacity);
         for slice in relabel {
             let name = &slice.metadata.name;
             let known = update.iter().map(|each| &each.slice).chain(&delete).any(|each| each.metadata.name == *name);
@@ -245,26 +234,23 @@ impl EndpointWriter {
         let mut patches = Vec::with_capacity(update.len());
         for SliceUpdate { slice, ports, endpoints } in update {
             let meta = &slice.metadata;
-            let mut labels_patch = json!(labels);
-            for gone in meta.labels.keys().filter(|name| !labels.contains_key(*name)) {
-                labels_patch[gone] = Value::Null;
-            }
+            let labels_patch = control::map_patch(&meta.labels, &labels);
             let metadata = json!({"uid": meta.uid, "resourceVersion": meta.resource_version, "labels": labels_patch});
             self.own_writes.expect(key, slice_digest(&service.metadata.uid, &labels, &ports, &endpoints));
             patches.push((slice, SlicePatch { endpoints, metadata, ports }));
         }
         let (_, patched) = slow_start(patches.len(), 1, async |at| {
             let (slice, patch) = &patches[at];
-            control::patch(client, &Gvr::ENDPOINT_SLICES, &slice.metadata, patch).await
+            ResourceClient::new(client, &Gvr::ENDPOINT_SLICES).patch(&slice.metadata, patch).await
         })
         .await;
         patched?;
         // New slices would hold up a deletion in the foreground.
-        if !service.metadata.finalizers.iter().any(|finalizer| finalizer == "foregroundDeletion") {
+        if !control::has_finalizer(&service.metadata, "foregroundDeletion") {
             self.create_slices(client, key, service, &labels, create).await?;
         }
         for slice in delete.iter().chain(&foreign) {
-            control::delete(client, &Gvr::ENDPOINT_SLICES, &slice.metadata).await?;
+            ResourceClient::new(client, &Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
         }
         unplaced.first().map_or(Ok(()), |pod| {
             let name = &pod.metadata.name;
@@ -286,18 +272,10 @@ impl EndpointWriter {
         for slice in slices {
             self.own_writes.expect(key, slice_digest(&service.metadata.uid, labels, &slice.ports, &slice.endpoints));
             let body = json!({
-                "apiVersion": Gvr::ENDPOINT_SLICES.api_version(),
-                "kind": Gvr::ENDPOINT_SLICES.kind,
-                "metadata": {
-                    "generateName": format!("{}-", service.metadata.name),
-                    "namespace": service.metadata.namespace,
-                    "labels": labels,
-                    "ownerReferences": [control::controller_ref(&Gvr::SERVICES, &service.metadata)],
-                },
-                "addressType": slice.family,
-                "ports": slice.ports,
-                "endpoints": slice.endpoints,
+                "metadata": {"generateName": format!("{}-", service.metadata.name), "labels": labels},
+                "addressType": slice.family, "ports": slice.ports, "endpoints": slice.endpoints,
             });
+            let body = control::dependent(&Gvr::ENDPOINT_SLICES, &Gvr::SERVICES, &service.metadata, body);
             let namespace = &service.metadata.namespace;
             match client.create::<IgnoredAny>(&Gvr::ENDPOINT_SLICES, namespace, &body).await {
                 Ok(_) => left -= 1,
@@ -337,15 +315,13 @@ impl EndpointWriter {
         self.own_writes.expect(key, endpoints_digest(wanted, &labels, cut));
         if let Some(found) = found {
             let meta = &found.metadata;
-            let mut labels_patch = json!(labels);
-            for gone in meta.labels.keys().filter(|name| !labels.contains_key(*name)) {
-                labels_patch[gone] = Value::Null;
-            }
+            let labels_patch = control::map_patch(&meta.labels, &labels);
             let metadata = json!({
                 "uid": meta.uid, "resourceVersion": meta.resource_version,
                 "labels": labels_patch, "annotations": annotations,
             });
-            return control::patch(client, &Gvr::ENDPOINTS, meta, &EndpointsPatch { metadata, subsets }).await;
+            let patch = EndpointsPatch { metadata, subsets };
+            return ResourceClient::new(client, &Gvr::ENDPOINTS).patch(meta, &patch).await;
         }
         let mut body = json!({
             "apiVersion": "v1", "kind": "Endpoints", "subsets": subsets,
@@ -354,10 +330,10 @@ impl EndpointWriter {
         if cut {
             *core::Endpoints::of_mut(&mut body).metadata_mut().annotations_mut() = annotations.into();
         }
-        match client.create::<IgnoredAny>(&Gvr::ENDPOINTS, &service.metadata.namespace, &body).await {
+        match ResourceClient::new(client, &Gvr::ENDPOINTS).create(&service.metadata.namespace, &body).await {
             // Created by an earlier run or by a user. Its event causes the next run.
             Err(error) if error.is_already_exists() || error.is_namespace_terminating() => Ok(()),
-            outcome => outcome.map(drop).map_err(Error::from),
+            outcome => Ok(outcome?),
         }
     }
 
@@ -371,20 +347,16 @@ impl EndpointWriter {
         }
         // The cache may not contain a Service that was created again.
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        match control::get_live::<IgnoredAny>(client, &Gvr::SERVICES, namespace, name).await? {
-            None => control::delete(client, &Gvr::ENDPOINTS, &found.metadata).await,
+        match ResourceClient::new(client, &Gvr::SERVICES).get_live::<IgnoredAny>(namespace, name).await? {
+            None => ResourceClient::new(client, &Gvr::ENDPOINTS).delete(&found.metadata).await,
             Some(_) => Ok(()),
         }
     }
 }
 
+queued!(EndpointWriter, "endpoint slice");
+
 impl Controller for EndpointWriter {
-    const NAME: &'static str = "endpoint slice";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.own_writes.clear(key);
         let Some(service) = self.context.services.get(key) else {

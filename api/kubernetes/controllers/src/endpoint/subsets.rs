@@ -30,11 +30,8 @@ pub(super) fn subsets(service: &Service, pods: &[Arc<Pod>]) -> (Vec<EndpointSubs
             subsets.push(Subset { ports, ready: Vec::new(), not_ready: Vec::new() });
             subsets.len() - 1
         });
-        if ready {
-            subsets[at].ready.push(pod)
-        } else {
-            subsets[at].not_ready.push(pod)
-        }
+        let list = if ready { &mut subsets[at].ready } else { &mut subsets[at].not_ready };
+        list.push(pod);
         ready_total += usize::from(ready);
         total += 1;
     }

@@ -18,7 +18,7 @@ use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::ControllerContext;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Owners, PartialObject};
@@ -47,10 +47,8 @@ pub(crate) struct GarbageCollector {
 /// Result of reading an owner from the API.
 enum Found<'a> {
     Present,
-    /// `namespace`: namespace of the request, empty for a cluster-scoped owner.
-    Absent {
-        namespace: &'a str,
-    },
+    /// With the namespace of the request, which is empty for a cluster-scoped owner.
+    Absent(&'a str),
     /// A cluster-scoped object cannot have a namespaced owner.
     Invalid,
 }
@@ -174,9 +172,7 @@ impl GarbageCollector {
                                 present.insert(graph::target(&object.namespace, &owner));
                                 unobserved.push(owner);
                             }
-                            Found::Absent { namespace } => {
-                                self.graph.lock().mark_absent(graph::target(namespace, &owner));
-                            }
+                            Found::Absent(namespace) => self.graph.lock().mark_absent(graph::target(namespace, &owner)),
                             // As in kube-controller-manager: an invalid reference prevents the collection, whatever the
                             // other references are.
                             Found::Invalid => return Ok(()),
@@ -243,23 +239,17 @@ impl GarbageCollector {
             return Ok(Found::Invalid);
         }
         let namespace = if gvr.namespaced { &*object.namespace } else { "" };
-        match self.context.client.get::<PartialObject>(gvr, namespace, &owner.name).await {
-            Ok(found) if *found.metadata.uid == *owner.uid => Ok(Found::Present),
-            Ok(_) => Ok(Found::Absent { namespace }),
-            // For the most common owners, a 404 that names the owner saves the list.
-            Err(error)
-                if SHARED.contains(gvr)
-                    && error.is_not_found()
-                    && error.failure_cause() == Some(FailureCause::NotFound(&owner.name)) =>
-            {
-                Ok(Found::Absent { namespace })
+        let is_present = match self.context.client.get::<PartialObject>(gvr, namespace, &owner.name).await {
+            Ok(found) => *found.metadata.uid == *owner.uid,
+            Err(error) if error.is_not_found() => {
+                // For the most common owners, a 404 that names the owner saves the list.
+                let is_certain =
+                    SHARED.contains(gvr) && error.failure_cause() == Some(FailureCause::NotFound(&owner.name));
+                !is_certain && self.is_listed(gvr, namespace, owner).await?
             }
-            Err(error) if error.is_not_found() => match self.is_listed(gvr, namespace, owner).await? {
-                true => Ok(Found::Present),
-                false => Ok(Found::Absent { namespace }),
-            },
-            Err(error) => Err(error.into()),
-        }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(if is_present { Found::Present } else { Found::Absent(namespace) })
     }
 
     /// Looks for an owner whose read ended with 404. A version or an API that is not served gives 404, too, while a
@@ -299,17 +289,11 @@ impl GarbageCollector {
 
     /// Reads an object and updates the graph. Returns `None` if the object was deleted.
     async fn read(&self, uid: &str, object: &Object) -> Result<Option<ObjectMeta>, Error> {
-        match self.context.client.get::<PartialObject>(object.gvr, &object.namespace, &object.name).await {
-            Ok(found) if *found.metadata.uid == *uid => {
-                let meta = found.metadata;
-                let work = self.graph.lock().refresh(object.gvr, &meta, &owners_of(&meta));
-                work.into_iter().for_each(|uid| self.queue.add(uid));
-                Ok(Some(meta))
-            }
-            Ok(_) => Ok(None),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error.into()),
-        }
+        let found = self.context.api(object.gvr).get_live::<PartialObject>(&object.namespace, &object.name).await?;
+        let Some(meta) = found.map(|found| found.metadata).filter(|meta| *meta.uid == *uid) else { return Ok(None) };
+        let work = self.graph.lock().refresh(object.gvr, &meta, &owners_of(&meta));
+        work.into_iter().for_each(|uid| self.queue.add(uid));
+        Ok(Some(meta))
     }
 
     /// Reads, changes and writes metadata, guarded by the resource version.
@@ -327,10 +311,8 @@ impl GarbageCollector {
             metadata.set_uid(uid.to_string());
             metadata.set_resource_version(&*meta.resource_version);
             let patch = json!({"metadata": metadata});
-            let client = &self.context.client;
-            let namespace = &object.namespace;
-            let name = &object.name;
-            match client.patch::<IgnoredAny>(object.gvr, namespace, name, "", PatchKind::Merge, &patch).await {
+            let Object { gvr, namespace, name, .. } = object;
+            match self.context.client.patch::<IgnoredAny>(gvr, namespace, name, "", PatchKind::Merge, &patch).await {
                 Ok(_) => return Ok(()),
                 Err(error) if error.is_not_found() => return Ok(()),
                 Err(error) if error.is_conflict() && attempt < ATTEMPTS => {}
@@ -376,13 +358,9 @@ impl GarbageCollector {
     }
 }
 
+queued!(GarbageCollector, "garbage collector");
+
 impl Controller for GarbageCollector {
-    const NAME: &'static str = "garbage collector";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.act(key).await.map(|()| None)
     }

@@ -30,12 +30,7 @@ impl Jobs {
         }
         let after = owner(delta.latest());
         if let Some(key) = &after {
-            if delta.old.is_none() {
-                self.expectations.created(key, 1);
-            }
-            if delta.new.as_ref().is_none_or(|new| new.deleted != 0) {
-                self.expectations.deleted(key, &delta.latest().metadata.uid);
-            }
+            self.expectations.observe(key, delta);
         }
         if let Some(key) = delta.old.as_ref().and_then(owner).filter(|before| after.as_ref() != Some(before)) {
             self.queue.add_after(key, BATCH_PERIOD);
@@ -69,8 +64,7 @@ impl Jobs {
         let meta = &pod.metadata;
         let is_deleted = |uid: &str| self.deleted.lock().iter().any(|deleted| **deleted == *uid);
         if let Some(owner) = pod.controller().filter(|owner| !is_deleted(&owner.uid)) {
-            let job =
-                control::get_live::<PartialObject>(&self.context.client, &Gvr::JOBS, &meta.namespace, &owner.name);
+            let job = self.context.api(&Gvr::JOBS).get_live::<PartialObject>(&meta.namespace, &owner.name);
             if job.await?.is_some_and(|job| *job.metadata.uid == *owner.uid) {
                 return Ok(());
             }
@@ -80,7 +74,7 @@ impl Jobs {
             return self.release(&pod).await;
         }
         // The resource version protects a pod that a Job has just adopted.
-        control::remove_finalizer(&self.context.client, &Gvr::PODS, meta, TRACKING).await
+        self.context.api(&Gvr::PODS).remove_finalizer(meta, TRACKING).await
     }
 
     /// A pod without a controller may belong to a Job.
@@ -106,17 +100,17 @@ impl Jobs {
                 "ownerReferences": [{"$patch": "delete", "uid": meta.uid}],
                 "$deleteFromPrimitiveList/finalizers": [TRACKING],
             });
-            control::patch_metadata(&self.context.client, &Gvr::PODS, &pod.metadata, gone).await?;
+            self.context.api(&Gvr::PODS).patch_metadata(&pod.metadata, gone).await?;
         }
         orphans.retain(|pod| pod.deleted == 0 && selects(job, pod));
         if orphans.is_empty() {
             return Ok(!released.is_empty());
         }
-        control::confirm_adopter(&self.context.client, &Gvr::JOBS, meta).await?;
+        self.context.api(&Gvr::JOBS).confirm_adopter(meta).await?;
         for pod in &orphans {
             let owner = control::controller_ref(&Gvr::JOBS, meta);
             let own = json!({"uid": pod.metadata.uid, "ownerReferences": [owner], "finalizers": [TRACKING]});
-            control::patch_metadata(&self.context.client, &Gvr::PODS, &pod.metadata, own).await?;
+            self.context.api(&Gvr::PODS).patch_metadata(&pod.metadata, own).await?;
         }
         Ok(true)
     }

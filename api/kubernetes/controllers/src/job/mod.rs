@@ -14,23 +14,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::core;
-use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, ListParams};
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Value, json};
 
-use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control::{self, or_null};
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::dependents::Candidates;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
-use crate::view::{Job, JobStatus, Pod, since_epoch};
+use crate::view::{Job, JobStatus, Pod, now_seconds};
 use backoff::Backoff;
 use plan::{NewPod, TRACKING, is_indexed};
 pub(crate) use ttl::FinishedJobs;
@@ -55,8 +53,6 @@ pub(crate) struct Jobs {
     queue: WorkQueue,
     events: Events,
     expectations: Expectations,
-    /// Backoff without failures.
-    no_backoff: Backoff,
     /// Backoffs by the uid of an unfinished Job.
     backoffs: Mutex<FxHashMap<Arc<str>, Backoff>>,
     /// By the key of a Job: the resource version that its last status has replaced, until the cache has another.
@@ -65,27 +61,20 @@ pub(crate) struct Jobs {
     uncertain: Mutex<FxHashSet<Key>>,
     /// Uids of the Jobs whose deletion the watch has shown, the latest first. Their pods need no request for the Job.
     deleted: Mutex<VecDeque<Arc<str>>>,
-    /// Whether `spec.managedBy` counts.
-    reads_managed_by: bool,
-    /// Whether `spec.podReplacementPolicy` counts, and `status.terminating` is written.
-    reads_replacement_policy: bool,
 }
 
 impl Jobs {
     /// Creates the controller and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<Jobs> {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<Jobs> {
         let this = Arc::new(Jobs {
             context: context.clone(),
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "job-controller"),
             expectations: Expectations::default(),
-            no_backoff: Backoff::new(config),
             backoffs: Mutex::default(),
             replaced: Mutex::default(),
             uncertain: Mutex::default(),
             deleted: Mutex::default(),
-            reads_managed_by: config.job_managed_by,
-            reads_replacement_policy: config.job_pod_replacement_policy,
         });
         this.on_change(&context.jobs, |this, delta| {
             let key: Key = delta.latest().metadata.key().into();
@@ -114,14 +103,14 @@ impl Jobs {
     async fn release(&self, pod: &Pod) -> Result<(), Error> {
         let meta = &pod.metadata;
         let metadata = json!({"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [TRACKING]});
-        control::patch_metadata(&self.context.client, &Gvr::PODS, meta, metadata).await
+        self.context.api(&Gvr::PODS).patch_metadata(meta, metadata).await
     }
 
     /// Plans one run, and keeps the backoff for the next one.
     fn plan(&self, job: &Job, pods: &[Arc<Pod>], may_write: bool) -> plan::Plan {
         let known = self.backoffs.lock().remove(&job.metadata.uid);
-        let mut backoff = known.unwrap_or_else(|| self.no_backoff.clone());
-        let plan = plan::plan(job, pods, &mut backoff, may_write, since_epoch(clock::now()));
+        let mut backoff = known.unwrap_or_else(|| Backoff::new(&self.context.config));
+        let plan = plan::plan(job, pods, &mut backoff, may_write, now_seconds());
         // The handler of a deletion runs after the cache has changed, and waits for this lock.
         let mut backoffs = self.backoffs.lock();
         let cached = self.context.jobs.get(&job.metadata.key());
@@ -174,13 +163,9 @@ impl Jobs {
         let template = pod_template(job);
         let plain = control::pod_of(&template, &Gvr::JOBS, meta);
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
-            let name = match pods[at].index {
-                None => self.context.client.create_named(&Gvr::PODS, &meta.namespace, &plain).await,
-                Some(index) => {
-                    let body = indexed(&plain, &meta.name, index, pods[at].failures);
-                    self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await
-                }
-            };
+            let own = pods[at].index.map(|index| indexed(&plain, &meta.name, index, pods[at].failures));
+            let body = own.as_ref().unwrap_or(&plain);
+            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, body).await;
             // The outcome of the round has only its first error.
             if !matches!(name, Ok(_) | Err(ApiError::Status { code: 400..=499, .. })) {
                 self.uncertain.lock().insert(key.clone());
@@ -205,35 +190,28 @@ impl Jobs {
             return Ok(());
         }
 
-        let patch = json!({
-            "metadata": control::guard(meta),
-            "status": {
-                "active": or_null(status.active),
-                "ready": status.ready,
-                "terminating": status.terminating,
-                "succeeded": or_null(status.succeeded),
-                "failed": or_null(status.failed),
-                "startTime": status.start_time,
-                "completionTime": status.completion_time,
-                "completedIndexes": if status.completed_indexes.is_empty() { None } else { Some(&status.completed_indexes) },
-                "failedIndexes": status.failed_indexes,
-                "uncountedTerminatedPods": uncounted(status),
-                "conditions": if status.conditions.is_empty() { None } else { Some(&status.conditions) },
-            },
+        let status = json!({
+            "active": or_null(status.active),
+            "ready": status.ready,
+            "terminating": status.terminating,
+            "succeeded": or_null(status.succeeded),
+            "failed": or_null(status.failed),
+            "startTime": status.start_time,
+            "completionTime": status.completion_time,
+            "completedIndexes": if status.completed_indexes.is_empty() { None } else { Some(&status.completed_indexes) },
+            "failedIndexes": status.failed_indexes,
+            "uncountedTerminatedPods": uncounted(status),
+            "conditions": if status.conditions.is_empty() { None } else { Some(&status.conditions) },
         });
-        control::patch_status(&self.context.client, &Gvr::JOBS, meta, &patch).await?;
+        self.context.api(&Gvr::JOBS).set_status_if_unchanged(meta, status).await?;
         self.replaced.lock().insert(key.clone(), meta.resource_version.clone());
         Ok(())
     }
 }
 
+queued!(Jobs, "job");
+
 impl Controller for Jobs {
-    const NAME: &'static str = "job";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if let Some(pod) = key.strip_prefix(claim::POD_KEY) {
             return self.release_abandoned(pod).await.map(|()| None);
@@ -243,10 +221,11 @@ impl Controller for Jobs {
             self.uncertain.lock().remove(key);
             return Ok(None);
         };
-        if !self.reads_managed_by {
+        let config = &self.context.config;
+        if !config.job_managed_by {
             Arc::make_mut(&mut job).spec.managed_by = None;
         }
-        if !self.reads_replacement_policy {
+        if !config.job_pod_replacement_policy {
             Arc::make_mut(&mut job).spec.pod_replacement_policy = None;
         }
         let may_write = self.expectations.satisfied(key);
@@ -255,20 +234,14 @@ impl Controller for Jobs {
             return Ok(Some(claim::RECHECK));
         }
         let mut plan = self.plan(&job, &pods, may_write);
-        if !self.reads_replacement_policy && !plan::is_foreign(&job) && !plan::is_finished(&job) {
+        if !config.job_pod_replacement_policy && !plan::is_foreign(&job) && !plan::is_finished(&job) {
             plan.status.terminating = None;
         }
         if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
             plan.status.start_time.clone_from(&job.status.start_time);
         }
         self.write_status(key, &job, &plan.status).await?;
-        for (normal, reason, message) in &plan.events {
-            if *normal {
-                self.events.normal(&Gvr::JOBS, &job.metadata, reason, message);
-            } else {
-                self.events.warning(&Gvr::JOBS, &job.metadata, reason, message);
-            }
-        }
+        plan.events.iter().for_each(|event| self.events.record(&Gvr::JOBS, &job.metadata, event));
         self.release_all(&plan.release).await?;
         self.release_all(&plan.retire).await?;
         let doomed: Vec<_> = plan.kill.iter().chain(&plan.retire).cloned().collect();

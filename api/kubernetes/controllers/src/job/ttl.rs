@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kelson_wire::clock;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::json;
@@ -11,9 +10,9 @@ use serde_json::json;
 use super::plan::finished_at;
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::view::{Job, Seconds, since_epoch};
+use crate::view::{Job, Seconds, now_seconds};
 
 /// The controller. Its keys are those of Jobs.
 pub(crate) struct FinishedJobs {
@@ -36,26 +35,19 @@ impl FinishedJobs {
     }
 }
 
+queued!(FinishedJobs, "TTL after finished");
+
 impl Controller for FinishedJobs {
-    const NAME: &'static str = "TTL after finished";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(job) = self.context.jobs.get(key) else { return Ok(None) };
         let Some(expiry) = expiry(&job) else { return Ok(None) };
-        let left = expiry.saturating_sub(since_epoch(clock::now()));
+        let left = expiry.saturating_sub(now_seconds());
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }
         let meta = &job.metadata;
         // The resource version protects a Job whose time was just extended.
-        let options = json!({
-            "propagationPolicy": "Foreground",
-            "preconditions": control::guard(meta),
-        });
+        let options = json!({"propagationPolicy": "Foreground", "preconditions": control::guard(meta)});
         control::ignore_gone(self.context.client.delete(&Gvr::JOBS, &meta.namespace, &meta.name, &options).await)?;
         Ok(None)
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::config::Config;
-use crate::view::{Condition, Node, Seconds, Taint, condition, rfc3339, seconds};
+use crate::view::{Condition, Node, Seconds, Taint, condition, is_true, rfc3339, seconds};
 
 pub(super) const NOT_READY: &str = "node.kubernetes.io/not-ready";
 pub(super) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
@@ -126,24 +126,15 @@ pub(super) fn taints(node: &Node, eviction: Eviction, now: Seconds) -> Option<Ve
     if let Some(ready) = ready {
         set(NOT_READY, "NoSchedule", ready == "False");
         set(UNREACHABLE, "NoSchedule", ready == "Unknown");
-        match (ready, eviction) {
-            ("True", _) | (_, Eviction::Suspended) => {
-                set(NOT_READY, "NoExecute", false);
-                set(UNREACHABLE, "NoExecute", false);
-            }
-            (_, Eviction::Waiting) => {}
-            ("False", Eviction::Allowed) => {
-                set(NOT_READY, "NoExecute", true);
-                set(UNREACHABLE, "NoExecute", false);
-            }
-            (_, Eviction::Allowed) => {
-                set(UNREACHABLE, "NoExecute", true);
-                set(NOT_READY, "NoExecute", false);
-            }
+        // A node that waits for its turn keeps its evicting taints as they are.
+        if ready == "True" || eviction != Eviction::Waiting {
+            let evicts = ready != "True" && eviction == Eviction::Allowed;
+            set(NOT_READY, "NoExecute", evicts && ready == "False");
+            set(UNREACHABLE, "NoExecute", evicts && ready != "False");
         }
     }
     for (kind, key) in PRESSURES {
-        set(key, "NoSchedule", condition(&node.conditions, kind).is_some_and(|pressure| pressure.status == "True"));
+        set(key, "NoSchedule", is_true(&node.conditions, kind));
     }
     set(UNSCHEDULABLE, "NoSchedule", node.spec.unschedulable);
     (wanted != node.spec.taints).then_some(wanted)

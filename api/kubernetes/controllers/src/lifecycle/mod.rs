@@ -11,23 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use kelson_wire::clock::{self, Instant};
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, PatchKind};
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use crate::config::Config;
 use crate::context::{ControllerContext, join};
 use crate::control;
-use crate::controller::{Controller, spawn_supervised, start};
+use crate::controller::{Controller, queued, spawn_supervised, start};
 use crate::error::Error;
 use crate::events::Events;
 use crate::periodic::Ticker;
 use crate::startup::{Startup, reads};
-use crate::view::{Lease, Node, Seconds, rfc3339, since_epoch};
+use crate::view::{Lease, Node, Seconds, now_seconds, rfc3339};
 use health::{Eviction, Heartbeat};
 use node_ttl::NodeTtl;
 use pod_gc::PodGarbageCollector;
@@ -45,14 +44,14 @@ const IN_FLIGHT: usize = 32;
 pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     let shared = startup.shared.clone();
     if let Some(context) = startup.context("node-lifecycle-controller") {
-        let nodes = Nodes::new(&context, &startup.config);
+        let nodes = Nodes::new(&context);
         startup.add_tasks(reads!(shared: pods nodes leases), move |tasks, shutdown| {
             start(nodes.clone(), WORKERS, tasks, shutdown);
             spawn_supervised("node monitor", tasks, shutdown, move || nodes.clone().monitor());
         });
     }
     if let Some(context) = startup.context("pod-garbage-collector-controller") {
-        let collector = PodGarbageCollector::new(&context, &startup.config);
+        let collector = PodGarbageCollector::new(&context);
         startup.add_tasks(reads!(shared: pods nodes), move |tasks, shutdown| {
             spawn_supervised("pod garbage collector", tasks, shutdown, move || collector.clone().run());
         });
@@ -68,14 +67,13 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
 struct NodeStates {
     heartbeats: FxHashMap<Arc<str>, Heartbeat>,
     /// Nodes whose pods can be evicted.
-    allowed: FxHashMap<Arc<str>, ()>,
+    allowed: FxHashSet<Arc<str>>,
     eviction_queue: EvictionQueue,
 }
 
 /// Controller for node conditions and taints. Its keys are node names.
 struct Nodes {
     context: Arc<ControllerContext>,
-    config: Arc<Config>,
     queue: WorkQueue,
     events: Events,
     known: Mutex<NodeStates>,
@@ -84,11 +82,11 @@ struct Nodes {
 }
 
 impl Nodes {
-    fn new(context: &Arc<ControllerContext>, config: &Arc<Config>) -> Arc<Nodes> {
+    fn new(context: &Arc<ControllerContext>) -> Arc<Nodes> {
+        let config = &context.config;
         let grace = config.node_monitor_grace_period.max(config.node_startup_grace_period);
         let this = Arc::new(Nodes {
             context: context.clone(),
-            config: config.clone(),
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "node-controller"),
             known: Mutex::default(),
@@ -128,7 +126,7 @@ impl Nodes {
     async fn monitor(self: Arc<Self>) {
         loop {
             self.ticker.tick().await;
-            for name in self.assess(since_epoch(clock::now())) {
+            for name in self.assess(now_seconds()) {
                 self.queue.add(name);
             }
         }
@@ -146,7 +144,7 @@ impl Nodes {
             let name = &node.metadata.name;
             let heartbeat = known.heartbeats.entry(name.clone()).or_default();
             heartbeat.observe(node, self.renewed(name), now);
-            if heartbeat.is_lost(node, &self.config, now) && !health::unknown_conditions(node, now).is_empty() {
+            if heartbeat.is_lost(node, &self.context.config, now) && !health::unknown_conditions(node, now).is_empty() {
                 work.push(name.clone());
             }
             let is_ready = health::readiness(node) == "True";
@@ -164,7 +162,7 @@ impl Nodes {
         let counts = counts.into_iter().map(|(zone, count)| (zone.to_string(), count)).collect();
         let was_suspended = known.eviction_queue.suspended;
         let elapsed = self.started.elapsed().as_secs_f64();
-        known.eviction_queue.assess(&counts, &self.config, elapsed);
+        known.eviction_queue.assess(&counts, &self.context.config, elapsed);
         if known.eviction_queue.suspended != was_suspended {
             // When all zones become unhealthy, evictions stop. When they recover, each node gets time to report.
             known.allowed.clear();
@@ -173,13 +171,13 @@ impl Nodes {
             }
             work.extend(lost.iter().map(|node| node.metadata.name.clone()));
         }
-        let waits = |node: &Node| !known.allowed.contains_key(&node.metadata.name) && !health::is_evicted(node);
+        let waits = |node: &Node| !known.allowed.contains(&node.metadata.name) && !health::is_evicted(node);
         for node in lost.iter().filter(|node| waits(node)) {
             known.eviction_queue.wait(&node.zone, &node.metadata.name);
         }
         for name in known.eviction_queue.take(elapsed) {
             // The taints of a node that has recovered in the meantime follow its condition.
-            known.allowed.insert(name.clone(), ());
+            known.allowed.insert(name.clone());
             work.push(name);
         }
         if known.eviction_queue.is_moving() {
@@ -198,7 +196,7 @@ impl Nodes {
         let mut known = self.known.lock();
         let heartbeat = known.heartbeats.entry(node.metadata.name.clone()).or_default();
         heartbeat.observe(node, renewed, now);
-        heartbeat.is_lost(node, &self.config, now)
+        heartbeat.is_lost(node, &self.context.config, now)
     }
 
     /// Whether the API has a renewal of a node's lease that the cache lacks. The node is then alive.
@@ -207,7 +205,7 @@ impl Nodes {
             return Ok(false);
         }
         let name = &node.metadata.name;
-        let live = control::get_live::<Lease>(&self.context.client, &Gvr::LEASES, LEASE_NAMESPACE, name).await?;
+        let live = self.context.api(&Gvr::LEASES).get_live::<Lease>(LEASE_NAMESPACE, name).await?;
         if let Some(heartbeat) = self.known.lock().heartbeats.get_mut(name) {
             heartbeat.observe(node, live.map_or(0, |lease| lease.renewed), now);
         }
@@ -216,7 +214,7 @@ impl Nodes {
 
     fn eviction(&self, name: &str) -> Eviction {
         let known = self.known.lock();
-        match (known.eviction_queue.suspended, known.allowed.contains_key(name)) {
+        match (known.eviction_queue.suspended, known.allowed.contains(name)) {
             (true, _) => Eviction::Suspended,
             (_, true) => Eviction::Allowed,
             _ => Eviction::Waiting,
@@ -233,10 +231,7 @@ impl Nodes {
                 let patch = json!({"metadata": {"uid": pod.metadata.uid}, "status": {"conditions": [
                     {"type": "Ready", "status": "False", "lastTransitionTime": rfc3339(now)},
                 ]}});
-                let namespace = &pod.metadata.namespace;
-                let name = &pod.metadata.name;
-                let client = &self.context.client;
-                client.patch_status(&Gvr::PODS, namespace, name, PatchKind::Strategic, &patch).await?;
+                self.context.api(&Gvr::PODS).patch_conditions(&pod.metadata, &patch).await?;
                 self.events.warning(&Gvr::PODS, &pod.metadata, "NodeNotReady", "Node is not ready");
                 Ok::<(), ApiError>(())
             }
@@ -250,16 +245,12 @@ impl Nodes {
     }
 }
 
+queued!(Nodes, "node lifecycle");
+
 impl Controller for Nodes {
-    const NAME: &'static str = "node lifecycle";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(node) = self.context.nodes.get(key) else { return Ok(None) };
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         if self.is_lost(&node, now) {
             let conditions = health::unknown_conditions(&node, now);
             if !conditions.is_empty() && !self.is_cache_late(&node, now).await? {
@@ -278,15 +269,13 @@ impl Controller for Nodes {
         let labels = health::outdated_labels(&node);
         if !labels.is_empty() {
             let patch = json!({"metadata": {"uid": node.metadata.uid, "labels": labels}});
-            control::patch(&self.context.client, &Gvr::NODES, &node.metadata, &patch).await?;
+            self.context.api(&Gvr::NODES).patch(&node.metadata, &patch).await?;
         }
         if let Some(taints) = health::taints(&node, self.eviction(key), now) {
             let meta = &node.metadata;
-            let patch = json!({
-                "metadata": control::guard(meta),
-                "spec": {"taints": if taints.is_empty() { None } else { Some(taints) }},
-            });
-            control::patch(&self.context.client, &Gvr::NODES, meta, &patch).await?;
+            let taints = Some(taints).filter(|taints| !taints.is_empty());
+            let patch = json!({"metadata": control::guard(meta), "spec": {"taints": taints}});
+            self.context.api(&Gvr::NODES).patch(meta, &patch).await?;
         }
         if crate::view::condition(&node.conditions, "Ready").is_some_and(|ready| ready.status == "Unknown") {
             self.mark_pods(&node, now).await?;

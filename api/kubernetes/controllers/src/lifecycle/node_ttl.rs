@@ -9,8 +9,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 
 use crate::context::ControllerContext;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::Node;
 
@@ -64,18 +63,14 @@ impl NodeTtl {
     }
 }
 
+queued!(NodeTtl, "node TTL");
+
 impl Controller for NodeTtl {
-    const NAME: &'static str = "node TTL";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let ttl = self.size.lock().ttl();
         if let Some(node) = self.context.nodes.get(key).filter(|node| node.ttl != Some(ttl)) {
             let patch = json!({"metadata": {"annotations": {(Node::TTL): ttl.to_string()}}});
-            control::patch(&self.context.client, &Gvr::NODES, &node.metadata, &patch).await?;
+            self.context.api(&Gvr::NODES).patch(&node.metadata, &patch).await?;
         }
         Ok(None)
     }

@@ -7,12 +7,11 @@ use std::time::Duration;
 use kelson_common::sort;
 use kelson_objects::core::PodStatus;
 use kelson_wire::clock::{self, Instant};
-use kelson_wire::kube::{Gvr, PatchKind};
+use kelson_wire::kube::Gvr;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use serde_json::json;
 
-use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::control;
 use crate::error::Error;
@@ -32,13 +31,12 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 #[derive(Clone)]
 pub(super) struct PodGarbageCollector {
     context: Arc<ControllerContext>,
-    config: Arc<Config>,
     ticker: Arc<Ticker>,
 }
 
 impl PodGarbageCollector {
-    pub(super) fn new(context: &Arc<ControllerContext>, config: &Arc<Config>) -> PodGarbageCollector {
-        let ticker = Arc::new(Ticker::new("pod garbage collector", config.pod_gc_period, Duration::ZERO));
+    pub(super) fn new(context: &Arc<ControllerContext>) -> PodGarbageCollector {
+        let ticker = Arc::new(Ticker::new("pod garbage collector", context.config.pod_gc_period, Duration::ZERO));
         let notified = ticker.clone();
         context.nodes.on_change(move |delta| {
             if delta.new.as_ref().is_none_or(|node| health::readiness(node) != "True") {
@@ -53,11 +51,12 @@ impl PodGarbageCollector {
                 notified.expect_work();
             }
         });
-        PodGarbageCollector { context: context.clone(), config: config.clone(), ticker }
+        PodGarbageCollector { context: context.clone(), ticker }
     }
 
     pub(super) async fn run(self) {
-        let quarantine = self.config.pod_gc_quarantine.unwrap_or(QUARANTINE.min(2 * self.config.pod_gc_period));
+        let config = &self.context.config;
+        let quarantine = config.pod_gc_quarantine.unwrap_or(QUARANTINE.min(2 * config.pod_gc_period));
         let mut missing: FxHashMap<Arc<String>, Instant> = FxHashMap::default();
         loop {
             if !missing.is_empty() {
@@ -65,7 +64,7 @@ impl PodGarbageCollector {
             }
             self.ticker.tick().await;
             for outcome in [
-                self.reap(&surplus(self.context.finished_pods.get(&()), self.config.terminated_pod_gc_threshold)).await,
+                self.reap(&surplus(self.context.finished_pods.get(&()), config.terminated_pod_gc_threshold)).await,
                 self.reap(&self.unscheduled()).await,
                 self.reap(&self.out_of_service()).await,
                 self.reap_orphans(&mut missing, quarantine).await,
@@ -106,12 +105,10 @@ impl PodGarbageCollector {
             if since.elapsed() < quarantine {
                 continue;
             }
-            match self.context.client.get::<PartialObject>(&Gvr::NODES, "", &name).await {
-                Err(error) if error.is_not_found() => self.reap(&self.context.pods_by_node.get(&name)).await?,
-                outcome => {
-                    outcome?;
-                    missing.remove(&name);
-                }
+            if self.context.api(&Gvr::NODES).get_live::<PartialObject>("", &name).await?.is_some() {
+                missing.remove(&name);
+            } else {
+                self.reap(&self.context.pods_by_node.get(&name)).await?;
             }
         }
         Ok(())
@@ -123,7 +120,6 @@ impl PodGarbageCollector {
 
     /// Marks a pod as failed, so that its owner can count it, and deletes it without a grace period.
     async fn remove(&self, pod: &Pod) -> Result<(), Error> {
-        let client = &self.context.client;
         let meta = &pod.metadata;
         if !pod.is_finished() {
             let mut status = PodStatus::from(json!({"phase": "Failed", "observedGeneration": meta.generation}));
@@ -132,8 +128,7 @@ impl PodGarbageCollector {
                 status.conditions_mut().push(condition);
             }
             let patch = json!({"metadata": {"uid": meta.uid}, "status": status});
-            let kind = PatchKind::Strategic;
-            if let failed @ Err(_) = client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, kind, &patch).await {
+            if let failed @ Err(_) = self.context.api(&Gvr::PODS).patch_conditions(meta, &patch).await {
                 return control::ignore_gone(failed);
             }
         }
@@ -141,7 +136,7 @@ impl PodGarbageCollector {
             return Ok(());
         }
         let options = json!({"gracePeriodSeconds": 0, "preconditions": {"uid": meta.uid}});
-        control::delete_with(client, &Gvr::PODS, meta, &options).await
+        self.context.api(&Gvr::PODS).delete_with(meta, &options).await
     }
 }
 

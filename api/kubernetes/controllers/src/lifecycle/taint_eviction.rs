@@ -14,7 +14,7 @@ use rustc_hash::FxHashMap;
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Node, Pod, Taint};
@@ -68,13 +68,9 @@ impl TaintEviction {
     }
 }
 
+queued!(TaintEviction, "taint eviction");
+
 impl Controller for TaintEviction {
-    const NAME: &'static str = "taint eviction";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let before = self.deadlines.lock().remove(key).unwrap_or_default();
         let Some(node) = self.context.nodes.get(key) else { return Ok(None) };

@@ -66,13 +66,9 @@ pub(super) fn update(
     let counted = |counts: &BTreeMap<String, usize>, verb: &str| {
         counts.iter().map(|(what, count)| format!("{what} {verb} {count} resource instances")).collect::<Vec<_>>()
     };
-    let failed = (!remains.failures.is_empty()).then(|| {
-        format!(
-            "Failed to delete all resource types, {} remaining: {}",
-            remains.failures.len(),
-            remains.failures.join(", ")
-        )
-    });
+    let count = remains.failures.len();
+    let failed = (count > 0)
+        .then(|| format!("Failed to delete all resource types, {count} remaining: {}", remains.failures.join(", ")));
     let content = counted(&remains.resources, "has");
     let content = (!content.is_empty()).then(|| format!("Some resources are remaining: {}", content.join(", ")));
     let finalizers = counted(&remains.finalizers, "in");

@@ -16,12 +16,12 @@ use serde_json::json;
 
 use crate::context::ControllerContext;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::discovery::{ApiResource, ApiResources};
 use crate::error::Error;
 use crate::periodic::PausedKeys;
 use crate::slow_start::slow_start;
-use crate::view::{Namespace, PartialObject, seconds, since_epoch};
+use crate::view::{Namespace, PartialObject, now_seconds, seconds};
 use conditions::{Remains, discovery_failure, update};
 
 /// Minimum time between two runs for one namespace.
@@ -137,15 +137,14 @@ impl Namespaces {
     }
 
     async fn note(&self, namespace: &Namespace, remains: &Remains, discovery: Option<String>) -> Result<(), Error> {
-        let now = since_epoch(clock::now());
+        let now = now_seconds();
         let conditions = update(&namespace.status.conditions, remains, discovery, now);
         if conditions == namespace.status.conditions {
             return Ok(());
         }
         // Earlier releases let a deleted namespace keep another phase, which the API server refuses in a new status.
         let status = json!({"phase": "Terminating", "conditions": conditions});
-        let patch = json!({"metadata": {"uid": namespace.metadata.uid}, "status": status});
-        control::patch_status(&self.context.client, &Gvr::NAMESPACES, &namespace.metadata, &patch).await
+        self.context.api(&Gvr::NAMESPACES).set_status(&namespace.metadata, status).await
     }
 
     /// Removes the finalizer, so that the API server deletes the namespace.
@@ -161,20 +160,16 @@ impl Namespaces {
     }
 }
 
+queued!(Namespaces, "namespace");
+
 impl Controller for Namespaces {
-    const NAME: &'static str = "namespace";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     fn paused(&self) -> Option<&PausedKeys> {
         Some(&self.paused)
     }
 
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         // The cache may still show a terminating namespace whose name belongs to a new one by now.
-        let live = control::get_live::<Namespace>(&self.context.client, &Gvr::NAMESPACES, "", key).await?;
+        let live = self.context.api(&Gvr::NAMESPACES).get_live::<Namespace>("", key).await?;
         let Some(namespace) = live else { return Ok(None) };
         let wanted = namespace.spec.finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         if !namespace.metadata.is_terminating() || !wanted {
@@ -197,7 +192,7 @@ impl Controller for Namespaces {
             return control::or_absent(self.finalize(key, &namespace.metadata.uid).await).map(|()| None);
         }
         // The interval grows with the time since the deletion.
-        let age = since_epoch(clock::now()) - seconds(namespace.metadata.deletion_timestamp.as_deref());
+        let age = now_seconds() - seconds(namespace.metadata.deletion_timestamp.as_deref());
         if age >= STUCK_AGE && clock::is_held() {
             let pause = self.paused.pause(key);
             // No event announces the end of a failure.

@@ -13,18 +13,16 @@ use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
 use serde_json::json;
 
-use crate::config::Config;
 use crate::context::{ByNamespace, ControllerContext, controller_key, pod_controller_key};
 use crate::control::{self, or_null};
-use crate::controller::Controller;
-use crate::dependents::Candidates;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
-use crate::ownership::{self, OwnershipChanges};
+use crate::ownership;
 use crate::slow_start::slow_start;
 use crate::status_delay::{StatusDelay, UnobservedWrites};
-use crate::view::{Pod, ReplicaSet, since_epoch};
+use crate::view::{Pod, ReplicaSet, now_seconds, since_epoch};
 
 /// Maximum number of pods created or deleted per run. The next run continues when the cache shows them. A large
 /// ReplicaSet doubles in one run, because each run looks at all of its pods.
@@ -50,33 +48,24 @@ pub(crate) struct ReplicaSets {
     /// Statuses by the resource version that they have replaced.
     statuses: UnobservedWrites,
     events: Events,
-    /// Whether the deletion cost of pods counts.
-    weighs_cost: bool,
 }
 
 impl ReplicaSets {
     /// Creates the controller of ReplicaSets and registers it with the shared informers.
-    pub(crate) fn new(context: &Arc<ControllerContext>, config: &Config) -> Arc<ReplicaSets> {
-        let sets = &context.replica_sets;
-        let by_namespace = &context.replica_sets_by_namespace;
-        ReplicaSets::of(context, config, Gvr::REPLICA_SETS, "replicaset-controller", sets, by_namespace)
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<ReplicaSets> {
+        ReplicaSets::of(context, Gvr::REPLICA_SETS, "replicaset-controller")
     }
 
     /// Creates the controller of ReplicationControllers and registers it with the shared informers.
-    pub(crate) fn replication_controllers(context: &Arc<ControllerContext>, config: &Config) -> Arc<ReplicaSets> {
-        let sets = &context.replication_controllers;
-        let by_namespace = &context.replication_controllers_by_namespace;
-        ReplicaSets::of(context, config, Gvr::REPLICATION_CONTROLLERS, "replication-controller", sets, by_namespace)
+    pub(crate) fn replication_controllers(context: &Arc<ControllerContext>) -> Arc<ReplicaSets> {
+        ReplicaSets::of(context, Gvr::REPLICATION_CONTROLLERS, "replication-controller")
     }
 
-    fn of(
-        context: &Arc<ControllerContext>,
-        config: &Config,
-        gvr: Gvr,
-        component: &'static str,
-        sets: &Arc<Informer<ReplicaSet>>,
-        sets_by_namespace: &ByNamespace<ReplicaSet>,
-    ) -> Arc<ReplicaSets> {
+    fn of(context: &Arc<ControllerContext>, gvr: Gvr, component: &'static str) -> Arc<ReplicaSets> {
+        let (sets, sets_by_namespace) = match gvr == Gvr::REPLICA_SETS {
+            true => (&context.replica_sets, &context.replica_sets_by_namespace),
+            false => (&context.replication_controllers, &context.replication_controllers_by_namespace),
+        };
         let this = Arc::new(ReplicaSets {
             context: context.clone(),
             gvr,
@@ -87,15 +76,8 @@ impl ReplicaSets {
             status_delay: StatusDelay::default(),
             statuses: UnobservedWrites::default(),
             events: Events::new(&context.client, component),
-            weighs_cost: config.pod_deletion_cost,
         });
-        this.on_change(sets, |this, delta| {
-            let key: Key = delta.latest().metadata.key().into();
-            if delta.new.is_none() {
-                this.expectations.forget(&key);
-            }
-            this.queue.add(key);
-        });
+        this.queue_owners(sets, |this| &this.expectations);
         this.on_change(&context.pods, Self::pod_changed);
         this
     }
@@ -109,14 +91,8 @@ impl ReplicaSets {
         let owner = |pod: &Arc<Pod>| pod_controller_key(pod, self.gvr.kind);
         let before = delta.old.as_ref().and_then(owner);
         let after = delta.new.as_ref().and_then(owner);
-        if let (None, Some(_), Some(key)) = (&delta.old, &delta.new, &after) {
-            self.expectations.created(key, 1);
-        }
-        // A terminating pod does not count as a replica.
-        if delta.new.as_ref().is_none_or(|new| new.deleted != 0)
-            && let Some(key) = before.as_ref().or(after.as_ref())
-        {
-            self.expectations.deleted(key, &delta.latest().metadata.uid);
+        if let Some(key) = before.as_ref().or(after.as_ref()) {
+            self.expectations.observe(key, delta);
         }
         if let Some(key) = before.clone().filter(|before| after.as_ref() != Some(before)) {
             self.queue.add(key);
@@ -126,19 +102,17 @@ impl ReplicaSets {
             (Some(key), _) if self.sets.get(&key).is_some() => self.queue.add(key),
             (None, Some(pod)) if pod.controller().is_none() && pod.is_active() => {
                 let candidates = self.sets_by_namespace.get(&pod.metadata.namespace);
-                for set in candidates.iter().filter(|set| set.spec.selector.matches(&pod.labels)) {
-                    self.queue.add(set.metadata.key().into());
-                }
+                self.queue_each(candidates.into_iter().filter(|set| set.spec.selector.matches(&pod.labels)));
             }
             _ => {}
         }
     }
 
     async fn claimed(&self, set: &ReplicaSet) -> Result<Vec<Arc<Pod>>, Error> {
-        let Candidates { owned, mut orphans } = self.context.pods_by_owner.candidates(&set.metadata);
-        orphans.retain(|pod| pod.is_active());
-        let claims: OwnershipChanges<Pod> = ownership::compare(&set.metadata, &set.spec.selector, owned, orphans);
-        ownership::apply(&self.context.client, &Gvr::PODS, &self.gvr, &set.metadata, claims).await
+        let mut candidates = self.context.pods_by_owner.candidates(&set.metadata);
+        candidates.orphans.retain(|pod| pod.is_active());
+        let claims = ownership::compare(&set.metadata, &set.spec.selector, candidates);
+        ownership::apply(self.context.api(&Gvr::PODS), &self.gvr, &set.metadata, claims).await
     }
 
     async fn create(&self, key: &Key, set: &ReplicaSet, count: usize) -> Result<(), Error> {
@@ -190,22 +164,18 @@ impl ReplicaSets {
             surplus => {
                 let count = surplus.unsigned_abs().min(BURST);
                 let without_cost = |pod: &Arc<Pod>| Arc::new(Pod { deletion_cost: 0, ..Pod::clone(pod) });
-                let ranked: Vec<_> =
-                    if self.weighs_cost { pods.to_vec() } else { pods.iter().map(without_cost).collect() };
-                let doomed = ranking::choose(&ranked, count, &self.related(set), since_epoch(clock::now()));
+                let weighs_cost = self.context.config.pod_deletion_cost;
+                let ranked: Vec<_> = if weighs_cost { pods.to_vec() } else { pods.iter().map(without_cost).collect() };
+                let doomed = ranking::choose(&ranked, count, &self.related(set), now_seconds());
                 self.delete(key, set, &doomed).await
             }
         }
     }
 }
 
+queued!(ReplicaSets, "replicaset");
+
 impl Controller for ReplicaSets {
-    const NAME: &'static str = "replicaset";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(set) = self.sets.get(key) else {
             self.status_delay.forget(key);
@@ -233,7 +203,7 @@ impl Controller for ReplicaSets {
         let is_changed = status != set.status;
         let delay = delay.or(self.statuses.until_observed(key, &set.metadata.resource_version).filter(|_| is_changed));
         if is_changed && delay.is_none() {
-            let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
+            let status = json!({
                 "replicas": status.replicas,
                 "fullyLabeledReplicas": or_null(status.fully_labeled_replicas),
                 "readyReplicas": or_null(status.ready_replicas),
@@ -241,8 +211,8 @@ impl Controller for ReplicaSets {
                 "terminatingReplicas": status.terminating_replicas,
                 "observedGeneration": status.observed_generation,
                 "conditions": if status.conditions.is_empty() { None } else { Some(&status.conditions) },
-            }});
-            match control::patch_status(&self.context.client, &self.gvr, &set.metadata, &patch).await {
+            });
+            match self.context.api(&self.gvr).set_status(&set.metadata, status).await {
                 Ok(()) => self.statuses.written(key, &set.metadata.resource_version),
                 Err(error) if !error.is_not_found() => return Err(error),
                 Err(_) => {}

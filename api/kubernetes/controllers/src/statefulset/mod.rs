@@ -10,25 +10,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::{List, core};
-use kelson_wire::clock;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Delta, Gvr};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
-use crate::context::{ControllerContext, join};
+use crate::context::{ControllerContext, join, pod_controller_key};
 use crate::control::{self, REVISION_LABEL, or_null};
-use crate::controller::Controller;
-use crate::dependents::Candidates;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
 use crate::ownership;
 use crate::revision::{self, NewRevision};
 use crate::slow_start::slow_start;
-use crate::view::{ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, since_epoch};
+use crate::view::{ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, now_seconds};
 use history::UpdateRevision;
 use plan::{NewPod, Plan, RevisionNames};
 
@@ -98,37 +95,23 @@ impl StatefulSets {
         {
             self.queue.add(join(&pod.metadata.namespace, &before.name));
         }
-        let owner = pod.controller().filter(|owner| owner.kind == Gvr::STATEFUL_SETS.kind);
-        let Some(owner) = owner else {
-            if pod.controller().is_none() {
-                // The pod may be adopted, or its name has become free.
-                if let Some((set, _)) = pod.metadata.name.rsplit_once('-') {
-                    let key = join(&pod.metadata.namespace, set);
-                    if self.context.stateful_sets.get(&key).is_some() {
-                        self.queue.add(key);
-                    }
-                }
-            }
-            return;
-        };
-        let key = join(&pod.metadata.namespace, &owner.name);
-        if delta.old.is_none() {
-            self.expectations.created(&key, 1);
+        if let Some(key) = pod_controller_key(pod, Gvr::STATEFUL_SETS.kind) {
+            self.expectations.observe(&key, delta);
+            self.queue.add(key);
+        } else if let Some((set, _)) = pod.metadata.name.rsplit_once('-').filter(|_| pod.controller().is_none()) {
+            // The pod may be adopted, or its name has become free.
+            self.queue_each(self.context.stateful_sets.get(&join(&pod.metadata.namespace, set)));
         }
-        if delta.new.as_ref().is_none_or(|new| new.deleted != 0) {
-            self.expectations.deleted(&key, &pod.metadata.uid);
-        }
-        self.queue.add(key);
     }
 
     /// Returns the pods of a StatefulSet. Orphans with one of its names are adopted.
     async fn claimed(&self, set: &StatefulSet) -> Result<Vec<Arc<Pod>>, Error> {
-        let Candidates { owned, mut orphans } = self.context.pods_by_owner.candidates(&set.metadata);
-        orphans.retain(|pod| set.ordinal(&pod.metadata.name).is_some());
-        let mut claims = ownership::compare(&set.metadata, &set.spec.selector, owned, orphans);
+        let mut candidates = self.context.pods_by_owner.candidates(&set.metadata);
+        candidates.orphans.retain(|pod| set.ordinal(&pod.metadata.name).is_some());
+        let mut claims = ownership::compare(&set.metadata, &set.spec.selector, candidates);
         let strangers = claims.kept.extract_if(.., |pod| set.ordinal(&pod.metadata.name).is_none());
         claims.released.extend(strangers.filter(|pod| pod.deleted == 0 && !set.metadata.is_terminating()));
-        ownership::apply(&self.context.client, &Gvr::PODS, &Gvr::STATEFUL_SETS, &set.metadata, claims).await
+        ownership::apply(self.context.api(&Gvr::PODS), &Gvr::STATEFUL_SETS, &set.metadata, claims).await
     }
 
     /// Restores the labels with the name and ordinal of pods, which adopted ones can lack.
@@ -138,7 +121,7 @@ impl StatefulSets {
             if pod.labels.get(POD_NAME).is_none_or(|name| **name != *meta.name) {
                 let index = set.ordinal(&meta.name).map(|ordinal| ordinal.to_string());
                 let patch = json!({"metadata": {"uid": meta.uid, "labels": {POD_NAME: meta.name, POD_INDEX: index}}});
-                control::patch(&self.context.client, &Gvr::PODS, meta, &patch).await?;
+                self.context.api(&Gvr::PODS).patch(meta, &patch).await?;
                 let message = format!("Update Pod {} in StatefulSet {} successful", meta.name, set.metadata.name);
                 self.events.normal(&Gvr::STATEFUL_SETS, &set.metadata, "SuccessfulUpdate", &message);
             }
@@ -173,7 +156,7 @@ impl StatefulSets {
             update,
         };
         for revision in history::surplus(set, &revisions, pods, [&names.current, &names.update]) {
-            control::delete(client, &Gvr::CONTROLLER_REVISIONS, &revision.metadata).await?;
+            self.context.api(&Gvr::CONTROLLER_REVISIONS).delete(&revision.metadata).await?;
         }
         let current = current.map_or_else(|| set.spec.template.value(), |revision| revision.template_value());
         Ok(Some(Revisions { names, current }))
@@ -189,7 +172,7 @@ impl StatefulSets {
         if !Template::from(&revision.template_value()).may_equal(&set.spec.template) {
             return Ok(false);
         }
-        let then = revision::dry_run_rollback(&self.context.client, &Gvr::STATEFUL_SETS, set, revision).await?;
+        let then = revision::dry_run_rollback(self.context.api(&Gvr::STATEFUL_SETS), set, revision).await?;
         let is_equal = then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical());
         if is_equal {
             self.equal_templates.lock().insert(meta.uid.clone(), key);
@@ -208,7 +191,7 @@ impl StatefulSets {
         let name = format!("{}-{hash}", meta.name.get(..MAX_REVISION_PREFIX).unwrap_or(&meta.name));
         let hash_label = ("controller.kubernetes.io/hash", hash.as_str());
         let new = NewRevision { name: &name, number, template, hash_label, collisions, minor };
-        let exists = revision::create(&self.context.client, &Gvr::STATEFUL_SETS, meta, new).await?;
+        let exists = revision::create(self.context.api(&Gvr::STATEFUL_SETS), meta, new).await?;
         Ok(exists.then_some(name))
     }
 
@@ -226,7 +209,7 @@ impl StatefulSets {
             if let Some(owner) = claims::owner(set, None) {
                 *claim.metadata_mut().owner_references_mut() = json!([owner]).into();
             }
-            match self.context.client.create::<IgnoredAny>(&Gvr::VOLUME_CLAIMS, &meta.namespace, &claim).await {
+            match self.context.api(&Gvr::VOLUME_CLAIMS).create(&meta.namespace, &claim).await {
                 Err(error) if !error.is_already_exists() => {
                     let message = format!(
                         "Create Claim {name} for Pod {0}-{ordinal} in StatefulSet {0} failed error: {error}",
@@ -262,7 +245,7 @@ impl StatefulSets {
                 let patch = json!({"metadata": {
                     "uid": found.uid, "resourceVersion": found.resource_version, "ownerReferences": owners,
                 }});
-                control::patch(&self.context.client, &Gvr::VOLUME_CLAIMS, found, &patch).await?;
+                self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await?;
             }
         }
         Ok(())
@@ -302,7 +285,7 @@ impl StatefulSets {
             false => (&revisions.current, &revisions.names.current),
         };
         let body = pod_body(set, template, new.ordinal, revision);
-        self.context.client.create::<IgnoredAny>(&Gvr::PODS, &meta.namespace, &body).await?;
+        self.context.api(&Gvr::PODS).create(&meta.namespace, &body).await?;
 
         Ok(())
     }
@@ -321,7 +304,7 @@ impl StatefulSets {
         self.expectations.created(key, plan.create.len() - created);
         let (_, deleted) = slow_start(plan.delete.len(), 1, async |at| {
             let pod = &plan.delete[at].metadata;
-            control::delete(&self.context.client, &Gvr::PODS, pod).await?;
+            self.context.api(&Gvr::PODS).delete(pod).await?;
             let message = format!("Delete Pod {} in StatefulSet {} successful", pod.name, meta.name);
             self.events.normal(&Gvr::STATEFUL_SETS, meta, "SuccessfulDelete", &message);
             Ok(())
@@ -340,7 +323,7 @@ impl StatefulSets {
         if *status == set.status {
             return Ok(());
         }
-        let patch = json!({"metadata": {"uid": set.metadata.uid}, "status": {
+        let status = json!({
             "observedGeneration": or_null(status.observed_generation),
             "replicas": status.replicas,
             "readyReplicas": or_null(status.ready_replicas),
@@ -350,24 +333,20 @@ impl StatefulSets {
             "currentRevision": status.current_revision,
             "updateRevision": status.update_revision,
             "collisionCount": status.collision_count.unwrap_or(0),
-        }});
-        control::patch_status(&self.context.client, &Gvr::STATEFUL_SETS, &set.metadata, &patch).await
+        });
+        self.context.api(&Gvr::STATEFUL_SETS).set_status(&set.metadata, status).await
     }
 }
 
+queued!(StatefulSets, "statefulset");
+
 impl Controller for StatefulSets {
-    const NAME: &'static str = "statefulset";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(set) = self.context.stateful_sets.get(key) else { return Ok(None) };
         let may_write = self.expectations.satisfied(key) && !set.metadata.is_terminating();
         let pods = self.claimed(&set).await?;
         let Some(revisions) = self.revisions(&set, &pods).await? else { return Ok(None) };
-        let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, since_epoch(clock::now()));
+        let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, now_seconds());
         let mut carried = Ok(());
         if may_write {
             self.restore_identities(&set, &pods).await?;

@@ -19,10 +19,10 @@ use serde_json::json;
 
 use super::informers::StorageInformers;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-use crate::view::{AttachedVolume, Node, Pod, Volume, VolumeAttachment, condition};
+use crate::view::{AttachedVolume, Node, Pod, Volume, VolumeAttachment, is_true};
 
 /// Time without pods after which a volume is detached from a node that is not ready and may still have it mounted.
 const MAX_WAIT_FOR_UNMOUNT: Duration = Duration::from_secs(6 * 60);
@@ -91,7 +91,7 @@ fn is_shared(volume: &Volume) -> bool {
 fn mount_on(node: Option<&Node>, volume: &str, is_overdue: bool) -> Mount {
     let Some(node) = node else { return Mount::Free };
     let is_off = node.spec.taints.iter().any(|taint| taint.key == OUT_OF_SERVICE);
-    let is_lost = is_overdue && condition(&node.conditions, "Ready").is_none_or(|ready| ready.status != "True");
+    let is_lost = is_overdue && !is_true(&node.conditions, "Ready");
     let is_mounted = node.volumes_in_use.iter().any(|name| name == volume);
     if is_mounted && !is_off && !is_lost { Mount::Mounted } else { Mount::Free }
 }
@@ -126,19 +126,16 @@ pub(super) struct Attachments {
     storage: Arc<StorageInformers>,
     queue: WorkQueue,
     events: Events,
-    /// Whether volumes are detached from lost nodes after [`MAX_WAIT_FOR_UNMOUNT`].
-    forces_detach: bool,
     /// By the name of the volume.
     progress: Mutex<FxHashMap<Key, Progress>>,
 }
 
 impl Attachments {
-    pub(super) fn new(storage: &Arc<StorageInformers>, forces_detach: bool) -> Arc<Attachments> {
+    pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<Attachments> {
         let this = Arc::new(Attachments {
             storage: storage.clone(),
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&storage.context.client, "attachdetach-controller"),
-            forces_detach,
             progress: Mutex::default(),
         });
         this.on_change(&storage.context.pods, |this, delta| {
@@ -257,7 +254,7 @@ impl Attachments {
                 "source": {"persistentVolumeName": volume.metadata.name},
             },
         });
-        match self.storage.context.client.create::<IgnoredAny>(&Gvr::VOLUME_ATTACHMENTS, "", &body).await {
+        match self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).create("", &body).await {
             Err(error) if !error.is_already_exists() => Err(error.into()),
             _ => Ok(()),
         }
@@ -310,7 +307,6 @@ impl Attachments {
 
     /// Deletes an attachment, unless its node has begun to mount the volume. Returns whether it did.
     async fn detach(&self, attachment: &VolumeAttachment, unique_name: &str, is_overdue: bool) -> Result<bool, Error> {
-        let client = &self.storage.context.client;
         let name = &attachment.spec.node_name;
         let volume = &attachment.spec.source.persistent_volume_name;
         self.update(volume, |progress| progress.leaving.extend([name.clone()]));
@@ -318,15 +314,14 @@ impl Attachments {
             self.report(&node).await?;
         }
         // A kubelet lists a volume as in use before it checks that it is attached, so one of the two sees the other.
-        let node: Option<Node> = control::get_live(client, &Gvr::NODES, "", name).await?;
+        let node: Option<Node> = self.storage.context.api(&Gvr::NODES).get_live("", name).await?;
         if mount_on(node.as_ref(), unique_name, is_overdue) == Mount::Mounted {
             return Ok(false);
         }
-        control::delete(client, &Gvr::VOLUME_ATTACHMENTS, &attachment.metadata).await.map(|()| true)
+        self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).delete(&attachment.metadata).await.map(|()| true)
     }
 
     async fn sync_volume(&self, name: &str) -> Result<Option<Duration>, Error> {
-        let client = &self.storage.context.client;
         let attachments = self.storage.attachments_by_volume.get(name);
         let volume = self.storage.volumes.get(name);
         let csi = volume.as_ref().and_then(|volume| volume.spec.csi.as_ref());
@@ -336,7 +331,7 @@ impl Attachments {
             let is_own =
                 |one: &&Arc<VolumeAttachment>| !one.metadata.is_terminating() && is_derived(&one.metadata.name);
             for attachment in attachments.iter().filter(is_own) {
-                control::delete(client, &Gvr::VOLUME_ATTACHMENTS, &attachment.metadata).await?;
+                self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).delete(&attachment.metadata).await?;
             }
             return Ok(None);
         };
@@ -346,14 +341,15 @@ impl Attachments {
         let now = Instant::now();
         let unique = csi.unique_name();
         let progress = self.update(name, |progress| progress.observe(&users, &attachments, now));
-        let is_overdue = |node: &str| self.forces_detach && progress.is_overdue(node, now);
+        let forces_detach = self.storage.context.config.force_detach_on_timeout;
+        let is_overdue = |node: &str| forces_detach && progress.is_overdue(node, now);
         let mount = |node: &str| mount_on(self.storage.context.nodes.get(node).as_deref(), &unique, is_overdue(node));
         let mut plan = plan(&users, &attachments, is_shared(volume), mount);
         for attachment in plan.detach.iter().filter(|one| is_derived(&one.metadata.name)) {
             plan.waits |= !self.detach(attachment, &unique, is_overdue(&attachment.spec.node_name)).await?;
         }
         if let Some(requested) = progress.requested.as_ref().filter(|_| !plan.attach.is_empty())
-            && control::get_live::<IgnoredAny>(client, &Gvr::VOLUME_ATTACHMENTS, "", requested).await?.is_some()
+            && self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).get_live::<IgnoredAny>("", requested).await?.is_some()
         {
             // Its arrival in the cache queues the volume again.
             return Ok(Some(RECHECK));
@@ -385,13 +381,9 @@ fn attachment_name(handle: &str, driver: &str, node: &str) -> String {
     name
 }
 
+queued!(Attachments, "volume attachment");
+
 impl Controller for Attachments {
-    const NAME: &'static str = "volume attachment";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(name) = key.strip_prefix(NODE_KEY) else { return self.sync_volume(key).await };
         // The node may have unmounted a volume that waits for this.

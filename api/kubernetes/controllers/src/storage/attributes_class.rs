@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Gvr, Keyed, ListParams};
+use kelson_wire::kube::{Gvr, Keyed};
 
 use super::informers::StorageInformers;
 use super::protection::protect;
 use crate::context::ControllerContext;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::{PartialObject, Volume, VolumeClaim};
 
@@ -46,7 +46,7 @@ impl AttributesClassProtection {
     pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<AttributesClassProtection> {
         let this = Arc::new(AttributesClassProtection {
             context: storage.context.clone(),
-            classes: storage.context.watch(Gvr::ATTRIBUTES_CLASSES, ListParams::default()),
+            classes: storage.context.watch(Gvr::ATTRIBUTES_CLASSES),
             claims_by_class: storage.claims.index_many(classes_of_claim),
             volumes_by_class: storage.volumes.index_many(classes_of_volume),
             queue: WorkQueue::new(Duration::ZERO),
@@ -65,16 +65,12 @@ impl AttributesClassProtection {
     }
 }
 
+queued!(AttributesClassProtection, "volume attributes class protection");
+
 impl Controller for AttributesClassProtection {
-    const NAME: &'static str = "volume attributes class protection";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(class) = self.classes.get(key) else { return Ok(None) };
         let is_used = self.claims_by_class.count(key) + self.volumes_by_class.count(key) > 0;
-        protect(&self.context.client, &Gvr::ATTRIBUTES_CLASSES, &class.metadata, FINALIZER, is_used).await
+        protect(self.context.api(&Gvr::ATTRIBUTES_CLASSES), &class.metadata, FINALIZER, is_used).await
     }
 }

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use kelson_objects::Object;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Gvr, Keyed, ObjectMeta, PatchKind};
+use kelson_wire::kube::{Gvr, Keyed, ObjectMeta};
 use serde_json::{Value, json};
 
 use super::informers::{StorageInformers, is_claim};
 use super::matching;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
-use crate::events::Events;
+use crate::events::{Events, Notice};
 use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
 
 /// Annotation of bound claims.
@@ -43,22 +43,6 @@ const MIGRATED: [(&str, &str); 7] = [
     ("kubernetes.io/portworx-volume", "pxd.portworx.com"),
     ("kubernetes.io/vsphere-volume", "csi.vsphere.vmware.com"),
 ];
-
-/// Event of a claim or volume.
-#[derive(Clone, Debug, PartialEq)]
-struct Notice {
-    warning: bool,
-    reason: &'static str,
-    message: String,
-}
-
-fn normal(reason: &'static str, message: impl Into<String>) -> Notice {
-    Notice { warning: false, reason, message: message.into() }
-}
-
-fn warning(reason: &'static str, message: impl Into<String>) -> Notice {
-    Notice { warning: true, reason, message: message.into() }
-}
 
 /// Step for a claim.
 #[derive(Debug)]
@@ -87,7 +71,7 @@ fn claim_step(claim: &VolumeClaim, around: &Surroundings<'_>) -> ClaimStep {
     let annotations = &claim.metadata.annotations;
     let named = around.volumes.iter().find(|volume| *volume.metadata.name == *name);
     if annotations.contains_key(BIND_COMPLETED) {
-        let lost = |reason, message: &str| ClaimStep::Lost(warning(reason, message));
+        let lost = |reason, message: &str| ClaimStep::Lost(Notice::warning(reason, message));
         return match named {
             _ if name.is_empty() => {
                 lost("ClaimLost", "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!")
@@ -107,13 +91,13 @@ fn claim_step(claim: &VolumeClaim, around: &Surroundings<'_>) -> ClaimStep {
         Some(volume) if volume.is_for(&claim.metadata) => ClaimStep::Bind(volume.clone()),
         Some(volume) if volume.spec.claim_ref.is_some() => {
             let message = format!("volume {name:?} already bound to a different claim.");
-            ClaimStep::Pending(Some(warning("FailedBinding", message)))
+            ClaimStep::Pending(Some(Notice::warning("FailedBinding", message)))
         }
         Some(volume) => match matching::check(claim, volume) {
             Ok(()) => ClaimStep::Bind(volume.clone()),
             Err(difference) => {
                 let message = format!("Cannot bind to requested volume {name:?}: {difference}");
-                ClaimStep::Pending(Some(warning("VolumeMismatch", message)))
+                ClaimStep::Pending(Some(Notice::warning("VolumeMismatch", message)))
             }
         },
     }
@@ -130,26 +114,28 @@ fn unbound_step(claim: &VolumeClaim, around: &Surroundings<'_>) -> ClaimStep {
     }
     if waits && !claim.metadata.annotations.contains_key(SELECTED_NODE) {
         return ClaimStep::Pending(Some(match around.waiting_pods.as_slice() {
-            [] => normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"),
-            [pod] => normal("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
-            pods => normal("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(","))),
+            [] => Notice::normal("WaitForFirstConsumer", "waiting for first consumer to be created before binding"),
+            [pod] => Notice::normal("WaitForPodScheduled", format!("waiting for pod {pod} to be scheduled")),
+            pods => {
+                Notice::normal("WaitForPodScheduled", format!("waiting for pods {} to be scheduled", pods.join(",")))
+            }
         }));
     }
     if claim.class().is_empty() {
         let message = "no persistent volumes available for this claim and no storage class is set";
-        return ClaimStep::Pending(Some(normal("FailedBinding", message)));
+        return ClaimStep::Pending(Some(Notice::normal("FailedBinding", message)));
     }
     match around.class {
         None => {
             let message = format!("storageclass.storage.k8s.io {:?} not found", claim.class());
-            ClaimStep::Pending(Some(warning("ProvisioningFailed", message)))
+            ClaimStep::Pending(Some(Notice::warning("ProvisioningFailed", message)))
         }
         Some(class) if let Some((_, driver)) = MIGRATED.iter().find(|(name, _)| *name == class.provisioner) => {
             ClaimStep::Provision(driver.to_string())
         }
         Some(class) if class.provisioner.starts_with("kubernetes.io/") => {
             let message = format!("no volume plugin matched name: {}", class.provisioner);
-            ClaimStep::Pending(Some(warning("ProvisioningFailed", message)))
+            ClaimStep::Pending(Some(Notice::warning("ProvisioningFailed", message)))
         }
         Some(class) => ClaimStep::Provision(class.provisioner.clone()),
     }
@@ -204,7 +190,7 @@ fn reclaim_failure(volume: &Volume) -> Option<Notice> {
     if let Some(path) = host_path_to_delete(volume) {
         let is_temporary = path.split_once("/tmp/").is_some_and(|(_, rest)| !rest.is_empty());
         let message = format!("host_path deleter only supports /tmp/.+ but received provided {path}");
-        return (!is_temporary).then(|| warning("VolumeFailedDelete", message));
+        return (!is_temporary).then(|| Notice::warning("VolumeFailedDelete", message));
     }
     let provisioner = volume.metadata.annotations.get(PROVISIONED_BY);
     let is_external = volume.spec.csi.is_some() || provisioner.is_some_and(|name| !name.starts_with("kubernetes.io/"));
@@ -217,10 +203,12 @@ fn reclaim_failure(volume: &Volume) -> Option<Notice> {
             let name = &volume.metadata.name;
             let message =
                 format!("error getting deleter volume plugin for volume {name:?}: no deletable volume plugin matched");
-            Some(warning("VolumeFailedDelete", message))
+            Some(Notice::warning("VolumeFailedDelete", message))
         }
-        "Recycle" => Some(warning("VolumeFailedRecycle", "No recycler plugin found for the volume!")),
-        _ => Some(warning("VolumeUnknownReclaimPolicy", "Volume has unrecognized PersistentVolumeReclaimPolicy")),
+        "Recycle" => Some(Notice::warning("VolumeFailedRecycle", "No recycler plugin found for the volume!")),
+        _ => {
+            Some(Notice::warning("VolumeUnknownReclaimPolicy", "Volume has unrecognized PersistentVolumeReclaimPolicy"))
+        }
     }
 }
 
@@ -229,17 +217,14 @@ pub(super) struct VolumeBinder {
     storage: Arc<StorageInformers>,
     queue: WorkQueue,
     events: Events,
-    /// Whether provisioners are asked for volumes.
-    provisions: bool,
 }
 
 impl VolumeBinder {
-    pub(super) fn new(storage: &Arc<StorageInformers>, provisions: bool) -> Arc<VolumeBinder> {
+    pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<VolumeBinder> {
         let this = Arc::new(VolumeBinder {
             storage: storage.clone(),
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&storage.context.client, "persistentvolume-controller"),
-            provisions,
         });
         this.on_change(&storage.claims, |this, delta| {
             this.queue.add(delta.latest().metadata.key().into());
@@ -264,21 +249,7 @@ impl VolumeBinder {
 
     /// Queues all claims without a volume.
     fn sync_unbound(&self) {
-        for claim in self.storage.unbound_claims.get(&()) {
-            self.queue.add(claim.metadata.key().into());
-        }
-    }
-
-    fn client(&self) -> &Client {
-        &self.storage.context.client
-    }
-
-    fn record(&self, gvr: &Gvr, about: &ObjectMeta, notice: &Notice) {
-        if notice.warning {
-            self.events.warning(gvr, about, notice.reason, &notice.message);
-        } else {
-            self.events.normal(gvr, about, notice.reason, &notice.message);
-        }
+        self.queue_each(self.storage.unbound_claims.get(&()));
     }
 
     /// Patches an object that must not have changed since it was read. Returns the new version.
@@ -286,8 +257,7 @@ impl VolumeBinder {
         let metadata = AnyObject::of_mut(&mut patch).metadata_mut();
         metadata.set_uid(&*meta.uid);
         metadata.set_resource_version(&*meta.resource_version);
-        let patched = self.client().patch(gvr, &meta.namespace, &meta.name, part, PatchKind::Merge, &patch).await?;
-        Ok(patched)
+        self.storage.context.api(gvr).patch_part(meta, part, &patch).await
     }
 
     async fn set_phase(&self, volume: &Volume, phase: &str, message: &str) -> Result<(), Error> {
@@ -360,7 +330,8 @@ impl VolumeBinder {
 
     async fn provision(&self, claim: &VolumeClaim, provisioner: &str) -> Result<(), Error> {
         let annotations = &claim.metadata.annotations;
-        if !self.provisions || annotations.get(PROVISIONER).is_some_and(|known| known == provisioner) {
+        let provisions = self.storage.context.config.dynamic_provisioning;
+        if !provisions || annotations.get(PROVISIONER).is_some_and(|known| known == provisioner) {
             return self.set_claim_phase(claim, "Pending").await;
         }
         let mut patch = json!({"metadata": {"annotations": {PROVISIONER: provisioner, PROVISIONER_BETA: provisioner}}});
@@ -373,7 +344,7 @@ impl VolumeBinder {
              system administrator. If volume creation is delayed, please verify that the provisioner is running and \
              correctly registered."
         );
-        self.record(&Gvr::VOLUME_CLAIMS, &written.metadata, &normal("ExternalProvisioning", message));
+        self.events.record(&Gvr::VOLUME_CLAIMS, &written.metadata, &Notice::normal("ExternalProvisioning", message));
         Ok(())
     }
 
@@ -410,14 +381,14 @@ impl VolumeBinder {
             ClaimStep::Provision(provisioner) => self.provision(claim, &provisioner).await,
             ClaimStep::Pending(notice) => {
                 if let Some(notice) = notice {
-                    self.record(&Gvr::VOLUME_CLAIMS, meta, &notice);
+                    self.events.record(&Gvr::VOLUME_CLAIMS, meta, &notice);
                 }
                 self.set_claim_phase(claim, "Pending").await
             }
             ClaimStep::Lost(notice) => {
                 if claim.status.phase != "Lost" {
                     self.set_claim_phase(claim, "Lost").await?;
-                    self.record(&Gvr::VOLUME_CLAIMS, meta, &notice);
+                    self.events.record(&Gvr::VOLUME_CLAIMS, meta, &notice);
                 }
                 Ok(())
             }
@@ -439,7 +410,7 @@ impl VolumeBinder {
             return Ok(None);
         }
         let claim =
-            control::get_live(self.client(), &Gvr::VOLUME_CLAIMS, &reference.namespace, &reference.name).await?;
+            self.storage.context.api(&Gvr::VOLUME_CLAIMS).get_live(&reference.namespace, &reference.name).await?;
         Ok(claim.map(Arc::new))
     }
 
@@ -458,7 +429,7 @@ impl VolumeBinder {
                     "Cannot bind PersistentVolume to requested PersistentVolumeClaim {claim:?} due to incompatible \
                      volumeMode."
                 );
-                self.record(&Gvr::VOLUMES, meta, &warning("VolumeMismatch", message));
+                self.events.record(&Gvr::VOLUMES, meta, &Notice::warning("VolumeMismatch", message));
                 Ok(())
             }
             VolumeStep::Unbind { keep_name } => {
@@ -476,12 +447,12 @@ impl VolumeBinder {
                 None if volume.status.phase == "Released" && host_path_to_delete(volume).is_some() => {
                     // The policy or the claim can have changed since.
                     let options = json!({"preconditions": control::guard(meta)});
-                    control::delete_with(self.client(), &Gvr::VOLUMES, meta, &options).await
+                    self.storage.context.api(&Gvr::VOLUMES).delete_with(meta, &options).await
                 }
                 None => self.set_phase(volume, "Released", "").await,
                 Some(notice) => {
                     self.set_phase(volume, "Failed", &notice.message).await?;
-                    self.record(&Gvr::VOLUMES, meta, &notice);
+                    self.events.record(&Gvr::VOLUMES, meta, &notice);
                     Ok(())
                 }
             },
@@ -489,19 +460,13 @@ impl VolumeBinder {
     }
 }
 
+queued!(VolumeBinder, "persistent volume");
+
 impl Controller for VolumeBinder {
-    const NAME: &'static str = "persistent volume";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if is_claim(key) {
-            match self.storage.claims.get(key) {
-                Some(claim) if !claim.metadata.is_terminating() => self.sync_claim(&claim).await?,
-                Some(_) => {}
-                None => {}
+            if let Some(claim) = self.storage.claims.get(key).filter(|claim| !claim.metadata.is_terminating()) {
+                self.sync_claim(&claim).await?;
             }
         } else if let Some(volume) = self.storage.volumes.get(key) {
             self.sync_volume(&volume).await?;

@@ -6,13 +6,12 @@ use std::time::Duration;
 use kelson_objects::{Object, core};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ObjectMeta};
-use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::informers::StorageInformers;
 use crate::context::join;
 use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 
@@ -64,18 +63,13 @@ fn claim_body(pod: &ObjectMeta, volume: &core::Volume) -> Option<core::Persisten
     Some(claim.into())
 }
 
+queued!(EphemeralVolumes, "ephemeral volume");
+
 impl Controller for EphemeralVolumes {
-    const NAME: &'static str = "ephemeral volume";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(pod) = self.storage.context.pods.get(key).filter(|pod| pod.deleted == 0) else { return Ok(None) };
-        let client = &self.storage.context.client;
         let meta = &pod.metadata;
-        let full = control::get_live::<core::Pod>(client, &Gvr::PODS, &meta.namespace, &meta.name).await?;
+        let full = self.storage.context.api(&Gvr::PODS).get_live::<core::Pod>(&meta.namespace, &meta.name).await?;
         let Some(full) = full else { return Ok(None) };
         for volume in full.spec().volumes() {
             let Some(body) = claim_body(meta, volume) else { continue };
@@ -91,7 +85,7 @@ impl Controller for EphemeralVolumes {
                 }
                 continue;
             }
-            match client.create::<IgnoredAny>(&Gvr::VOLUME_CLAIMS, &meta.namespace, &body).await {
+            match self.storage.context.api(&Gvr::VOLUME_CLAIMS).create(&meta.namespace, &body).await {
                 Err(error) if error.is_namespace_terminating() => return Ok(None),
                 Err(error) if !error.is_already_exists() => return Err(fail(format!("create PVC {name}: {error}"))),
                 _ => {}

@@ -7,7 +7,7 @@ use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 
 use super::informers::StorageInformers;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::VolumeClaim;
@@ -42,13 +42,9 @@ impl Expansion {
     }
 }
 
+queued!(Expansion, "volume expansion");
+
 impl Controller for Expansion {
-    const NAME: &'static str = "volume expansion";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if let Some(claim) = self.storage.claims.get(key).filter(|claim| wants_more(claim)) {
             let message = "waiting for an external controller to expand this PVC";

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use kelson_wire::kube::Gvr;
 use kelson_wire::kube::informer::{Index, Informer};
 use kelson_wire::kube::work_queue::Key;
-use kelson_wire::kube::{Gvr, ListParams};
 
 use crate::context::ControllerContext;
 use crate::view::{CsiDriver, Pod, StorageClass, Volume, VolumeAttachment, VolumeClaim};
@@ -30,18 +30,18 @@ impl StorageInformers {
     /// Registers the informers and their indexes.
     pub(super) fn new(context: &Arc<ControllerContext>) -> Arc<StorageInformers> {
         let claims = context.volume_claims.clone();
-        let attachments = context.watch::<VolumeAttachment>(Gvr::VOLUME_ATTACHMENTS, ListParams::default());
+        let attachments = context.watch::<VolumeAttachment>(Gvr::VOLUME_ATTACHMENTS);
         Arc::new(StorageInformers {
             context: context.clone(),
             unbound_claims: claims.index(|claim| claim.spec.volume_name.is_empty().then_some(())),
             claims,
-            volumes: context.watch(Gvr::VOLUMES, ListParams::default()),
-            classes: context.watch(Gvr::STORAGE_CLASSES, ListParams::default()),
+            volumes: context.watch(Gvr::VOLUMES),
+            classes: context.watch(Gvr::STORAGE_CLASSES),
             attachments_by_volume: attachments
                 .index(|attachment| Some(Arc::from(attachment.spec.source.persistent_volume_name.as_str()))),
             attachments_by_node: attachments.index(|attachment| Some(Arc::from(attachment.spec.node_name.as_str()))),
             attachments,
-            drivers: context.watch(Gvr::CSI_DRIVERS, ListParams::default()),
+            drivers: context.watch(Gvr::CSI_DRIVERS),
             pods_by_claim: context.pods.index_many(|pod| pod.claim_keys()),
         })
     }

@@ -27,25 +27,15 @@ fn has_access_modes(claim: &VolumeClaim, volume: &Volume) -> bool {
 /// # Errors
 /// Returns the first difference.
 pub(super) fn check(claim: &VolumeClaim, volume: &Volume) -> Result<(), &'static str> {
-    if volume.metadata.is_terminating() {
-        return Err("the volume is marked for deletion");
-    }
-    if volume.capacity() < claim.requested() {
-        return Err("requested PV is too small");
-    }
-    if volume.class() != claim.class() {
-        return Err("storageClassName does not match");
-    }
-    if !has_same_attributes(claim, volume) {
-        return Err("volumeAttributesClassName does not match");
-    }
-    if !has_same_mode(claim, volume) {
-        return Err("incompatible volumeMode");
-    }
-    if !has_access_modes(claim, volume) {
-        return Err("incompatible accessMode");
-    }
-    Ok(())
+    let differences = [
+        (volume.metadata.is_terminating(), "the volume is marked for deletion"),
+        (volume.capacity() < claim.requested(), "requested PV is too small"),
+        (volume.class() != claim.class(), "storageClassName does not match"),
+        (!has_same_attributes(claim, volume), "volumeAttributesClassName does not match"),
+        (!has_same_mode(claim, volume), "incompatible volumeMode"),
+        (!has_access_modes(claim, volume), "incompatible accessMode"),
+    ];
+    differences.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, difference)| Err(difference))
 }
 
 /// Returns the best volume for a claim: one that is reserved for it, or else the smallest one that fits, of those with
@@ -58,13 +48,7 @@ pub(super) fn find(claim: &VolumeClaim, volumes: &[Arc<Volume>], only_reserved: 
             && has_access_modes(claim, volume)
             && !volume.metadata.is_terminating()
     };
-    let candidates = || {
-        volumes.iter().filter(|volume| match volume.spec.claim_ref {
-            Some(_) => volume.is_for(&claim.metadata),
-            None => true,
-        })
-    };
-    if let Some(reserved) = candidates().find(|volume| volume.spec.claim_ref.is_some() && fits(volume)) {
+    if let Some(reserved) = volumes.iter().find(|volume| volume.is_for(&claim.metadata) && fits(volume)) {
         return Some(reserved.clone());
     }
     if only_reserved {
@@ -77,7 +61,7 @@ pub(super) fn find(claim: &VolumeClaim, volumes: &[Arc<Volume>], only_reserved: 
             && volume.class() == claim.class()
             && selector.is_none_or(|selector| selector.matches(&volume.metadata.labels))
     };
-    let free = candidates().filter(is_free).filter(fits);
+    let free = volumes.iter().filter(is_free).filter(fits);
     free.min_by_key(|volume| (volume.spec.access_modes.len(), volume.capacity(), volume.metadata.name.clone())).cloned()
 }
 

@@ -44,19 +44,18 @@ impl StorageStartup<'_, '_> {
 /// Creates the selected storage controllers.
 pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     let shared = startup.shared.clone();
-    let config = startup.config.clone();
     let storage = StorageInformers::new(&shared);
     let mut informers = reads!(shared: pods nodes volume_claims);
     informers.extend(shared.take_requested());
-    if config.simulated_storage {
-        let driver = SimulatedDriver::new(&storage, config.simulated_provisioners.clone());
+    if shared.config.simulated_storage {
+        let driver = SimulatedDriver::new(&storage);
         startup.add_tasks(informers.clone(), move |tasks, shutdown| {
             driver.install();
             start(driver, WORKERS, tasks, shutdown);
         });
     }
     let mut all = StorageStartup { startup, storage, informers };
-    all.add("persistentvolume-binder-controller", |storage| VolumeBinder::new(storage, config.dynamic_provisioning));
+    all.add("persistentvolume-binder-controller", VolumeBinder::new);
     all.add("persistentvolumeclaim-protection-controller", ClaimProtection::new);
     if shared.features.unused_claims {
         all.add("persistentvolumeclaim-protection-controller", UnusedClaims::new);
@@ -66,8 +65,6 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
         all.add("volumeattributesclass-protection-controller", AttributesClassProtection::new);
     }
     all.add("persistentvolume-expander-controller", Expansion::new);
-    all.add("persistentvolume-attach-detach-controller", |storage| {
-        Attachments::new(storage, config.force_detach_on_timeout)
-    });
+    all.add("persistentvolume-attach-detach-controller", Attachments::new);
     all.add("ephemeral-volume-controller", EphemeralVolumes::new);
 }

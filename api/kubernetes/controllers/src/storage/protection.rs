@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Gvr, ListParams, ObjectMeta};
+use kelson_wire::kube::{Gvr, ListParams, ObjectMeta};
 
 use super::informers::StorageInformers;
-use crate::control;
-use crate::controller::Controller;
+use crate::control::{self, ResourceClient};
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::Pod;
 
@@ -24,8 +24,7 @@ enum Change {
 }
 
 fn plan(meta: &ObjectMeta, finalizer: &str, is_used: bool) -> Change {
-    let is_protected = meta.finalizers.iter().any(|one| one == finalizer);
-    match (meta.is_terminating(), is_protected) {
+    match (meta.is_terminating(), control::has_finalizer(meta, finalizer)) {
         (false, false) => Change::Add,
         (true, true) if !is_used => Change::Remove,
         _ => Change::Keep,
@@ -34,16 +33,15 @@ fn plan(meta: &ObjectMeta, finalizer: &str, is_used: bool) -> Change {
 
 /// Adds the finalizer to an object, or removes it from a terminating one that is not used.
 pub(super) async fn protect(
-    client: &Client,
-    gvr: &Gvr,
+    api: ResourceClient<'_>,
     meta: &ObjectMeta,
     finalizer: &str,
     is_used: bool,
 ) -> Result<Option<Duration>, Error> {
     match plan(meta, finalizer, is_used) {
         Change::Keep => {}
-        Change::Add => control::add_finalizer(client, gvr, meta, finalizer).await?,
-        Change::Remove => control::remove_finalizer(client, gvr, meta, finalizer).await?,
+        Change::Add => api.add_finalizer(meta, finalizer).await?,
+        Change::Remove => api.remove_finalizer(meta, finalizer).await?,
     }
     Ok(None)
 }
@@ -92,18 +90,14 @@ impl ClaimProtection {
     }
 }
 
+queued!(ClaimProtection, "persistent volume claim protection");
+
 impl Controller for ClaimProtection {
-    const NAME: &'static str = "persistent volume claim protection";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(claim) = self.storage.claims.get(key) else { return Ok(None) };
         let meta = &claim.metadata;
         let is_used = meta.is_terminating() && self.is_used(key, meta).await?;
-        protect(&self.storage.context.client, &Gvr::VOLUME_CLAIMS, meta, CLAIM_FINALIZER, is_used).await
+        protect(self.storage.context.api(&Gvr::VOLUME_CLAIMS), meta, CLAIM_FINALIZER, is_used).await
     }
 }
 
@@ -121,17 +115,13 @@ impl VolumeProtection {
     }
 }
 
+queued!(VolumeProtection, "persistent volume protection");
+
 impl Controller for VolumeProtection {
-    const NAME: &'static str = "persistent volume protection";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(volume) = self.storage.volumes.get(key) else { return Ok(None) };
         let is_used = volume.status.phase == "Bound";
-        protect(&self.storage.context.client, &Gvr::VOLUMES, &volume.metadata, VOLUME_FINALIZER, is_used).await
+        protect(self.storage.context.api(&Gvr::VOLUMES), &volume.metadata, VOLUME_FINALIZER, is_used).await
     }
 }
 

@@ -6,16 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Gvr};
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::expansion::wants_more;
 use super::informers::{StorageInformers, is_claim};
 use crate::control::{self, guard};
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
@@ -37,11 +36,9 @@ pub(super) struct SimulatedDriver {
     storage: Arc<StorageInformers>,
     queue: WorkQueue,
     events: Events,
-    /// Other provisioners whose claims it serves.
-    aliases: Vec<String>,
 }
 
-/// Returns whether the driver creates a volume for a claim now.
+/// Returns whether the driver creates a volume for a claim now. `aliases`: other provisioners whose claims it serves.
 fn is_wanted(claim: &VolumeClaim, class: Option<&StorageClass>, aliases: &[String]) -> bool {
     let annotations = &claim.metadata.annotations;
     claim.spec.volume_name.is_empty()
@@ -84,12 +81,11 @@ fn volume_body(claim: &VolumeClaim, class: &StorageClass, zone: Option<&str>) ->
 }
 
 impl SimulatedDriver {
-    pub(super) fn new(storage: &Arc<StorageInformers>, aliases: Vec<String>) -> Arc<SimulatedDriver> {
+    pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<SimulatedDriver> {
         let this = Arc::new(SimulatedDriver {
             storage: storage.clone(),
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&storage.context.client, DRIVER),
-            aliases,
         });
         // At the start the classes may be unknown yet. The run looks at them.
         this.queue_if(&storage.claims, |claim| claim.spec.volume_name.is_empty() || wants_more(claim));
@@ -108,10 +104,6 @@ impl SimulatedDriver {
         this
     }
 
-    fn client(&self) -> &Client {
-        &self.storage.context.client
-    }
-
     /// Creates the CSIDriver and the storage class, if they are absent.
     pub(super) fn install(&self) {
         self.queue.add(INSTALL.into());
@@ -121,7 +113,7 @@ impl SimulatedDriver {
         let mut object = AnyObject::from(object);
         object.set_api_version(gvr.api_version());
         object.set_kind(gvr.kind);
-        match self.client().create::<IgnoredAny>(gvr, "", &object).await {
+        match self.storage.context.api(gvr).create("", &object).await {
             // An API server without storage resources needs no driver.
             Err(error) if !error.is_already_exists() && !error.is_not_found() => Err(error.into()),
             _ => Ok(()),
@@ -150,7 +142,7 @@ impl SimulatedDriver {
         self.events.normal(&Gvr::VOLUME_CLAIMS, meta, "Provisioning", &message);
         let node = meta.annotations.get(SELECTED_NODE).and_then(|node| self.storage.context.nodes.get(node));
         let zone = node.as_ref().and_then(|node| node.metadata.labels.get(ZONE)).map(String::as_str);
-        match self.client().create::<IgnoredAny>(&Gvr::VOLUMES, "", &volume_body(claim, &class, zone)).await {
+        match self.storage.context.api(&Gvr::VOLUMES).create("", &volume_body(claim, &class, zone)).await {
             Err(error) if !error.is_already_exists() => {
                 let message = format!("failed to provision volume with StorageClass {:?}: {error}", claim.class());
                 self.events.warning(&Gvr::VOLUME_CLAIMS, meta, "ProvisioningFailed", &message);
@@ -171,10 +163,10 @@ impl SimulatedDriver {
         let size = claim.spec.resources.requests.get("storage");
         if volume.capacity() < claim.requested() {
             let patch = json!({"metadata": guard(&volume.metadata), "spec": {"capacity": {"storage": size}}});
-            control::patch(self.client(), &Gvr::VOLUMES, &volume.metadata, &patch).await?;
+            self.storage.context.api(&Gvr::VOLUMES).patch(&volume.metadata, &patch).await?;
         }
-        let patch = json!({"metadata": guard(&claim.metadata), "status": {"capacity": {"storage": size}}});
-        control::patch_status(self.client(), &Gvr::VOLUME_CLAIMS, &claim.metadata, &patch).await?;
+        let status = json!({"capacity": {"storage": size}});
+        self.storage.context.api(&Gvr::VOLUME_CLAIMS).set_status_if_unchanged(&claim.metadata, status).await?;
         let message = "MountVolume.NodeExpandVolume succeeded for volume";
         let message = format!("{message} {:?}", volume.metadata.name);
         self.events.normal(&Gvr::VOLUME_CLAIMS, &claim.metadata, "FileSystemResizeSuccessful", &message);
@@ -191,11 +183,11 @@ impl SimulatedDriver {
         }
         let is_released = volume.status.phase == "Released" && spec.persistent_volume_reclaim_policy == "Delete";
         if is_released && !meta.is_terminating() {
-            return control::delete(self.client(), &Gvr::VOLUMES, meta).await;
+            return self.storage.context.api(&Gvr::VOLUMES).delete(meta).await;
         }
         let is_free = volume.status.phase != "Bound" && meta.is_terminating();
-        if is_free && meta.finalizers.iter().any(|finalizer| finalizer == FINALIZER) {
-            control::remove_finalizer(self.client(), &Gvr::VOLUMES, meta, FINALIZER).await?;
+        if is_free && control::has_finalizer(meta, FINALIZER) {
+            self.storage.context.api(&Gvr::VOLUMES).remove_finalizer(meta, FINALIZER).await?;
         }
         Ok(())
     }
@@ -205,8 +197,8 @@ impl SimulatedDriver {
         if attachment.status.attached || attachment.metadata.is_terminating() {
             return Ok(());
         }
-        let patch = json!({"metadata": {"uid": attachment.metadata.uid}, "status": {"attached": true}});
-        control::patch_status(self.client(), &Gvr::VOLUME_ATTACHMENTS, &attachment.metadata, &patch).await
+        let status = json!({"attached": true});
+        self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).set_status(&attachment.metadata, status).await
     }
 }
 
@@ -215,13 +207,9 @@ fn is_own(volume: &Volume) -> bool {
         && volume.metadata.annotations.contains_key(PROVISIONED_BY)
 }
 
+queued!(SimulatedDriver, "simulated CSI driver");
+
 impl Controller for SimulatedDriver {
-    const NAME: &'static str = "simulated CSI driver";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if **key == *INSTALL {
             self.create_objects().await?;
@@ -229,7 +217,8 @@ impl Controller for SimulatedDriver {
             self.attach(name).await?;
         } else if is_claim(key) {
             let Some(claim) = self.storage.claims.get(key) else { return Ok(None) };
-            if is_wanted(&claim, self.storage.classes.get(claim.class()).as_deref(), &self.aliases) {
+            let aliases = &self.storage.context.config.simulated_provisioners;
+            if is_wanted(&claim, self.storage.classes.get(claim.class()).as_deref(), aliases) {
                 self.provision(&claim).await?;
             } else if wants_more(&claim) {
                 self.resize(&claim).await?;

@@ -8,8 +8,7 @@ use kelson_wire::kube::{ApiError, Gvr, ObjectMeta, timestamp};
 use serde_json::json;
 
 use super::informers::StorageInformers;
-use crate::control;
-use crate::controller::Controller;
+use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::{Condition, Pod, condition};
 
@@ -41,13 +40,9 @@ impl UnusedClaims {
     }
 }
 
+queued!(UnusedClaims, "unused persistent volume claim");
+
 impl Controller for UnusedClaims {
-    const NAME: &'static str = "unused persistent volume claim";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(claim) = self.storage.claims.get(key) else { return Ok(None) };
         let meta = &claim.metadata;
@@ -63,8 +58,8 @@ impl Controller for UnusedClaims {
         let mut conditions = claim.status.conditions.clone();
         conditions.retain(|one| one.kind != UNUSED);
         conditions.push(Condition::new(UNUSED, status, reason, message.into(), timestamp::now()));
-        let patch = json!({"metadata": control::guard(meta), "status": {"conditions": conditions}});
-        match control::patch_status(&self.storage.context.client, &Gvr::VOLUME_CLAIMS, meta, &patch).await {
+        let status = json!({"conditions": conditions});
+        match self.storage.context.api(&Gvr::VOLUME_CLAIMS).set_status_if_unchanged(meta, status).await {
             // The roles of older versions do not have this right.
             Err(Error::Api(ApiError::Status { code: 403 | 404, .. })) => Ok(None),
             written => written.map(|()| None),

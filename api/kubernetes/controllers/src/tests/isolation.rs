@@ -6,6 +6,7 @@ use kelson_wire::panics;
 use parking_lot::Mutex;
 
 use super::*;
+use crate::controller::Queued;
 use crate::view::PartialObject;
 
 /// Records its runs, and panics for the key `default/bad`.
@@ -20,13 +21,9 @@ impl FaultyController {
     }
 }
 
+queued!(FaultyController, "faulty controller");
+
 impl Controller for FaultyController {
-    const NAME: &'static str = "faulty controller";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.runs.lock().push((key.to_string(), Instant::now()));
         assert_ne!(&**key, "default/bad");

@@ -34,7 +34,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use crate::controller::{Controller, start};
+use crate::controller::{Controller, queued, start};
 use crate::error::Error;
 use crate::view::{Phase, Pod};
 use crate::{Config, Features};
@@ -64,13 +64,9 @@ struct Simulation {
     bound: AtomicUsize,
 }
 
+queued!(Simulation, "stand-in for scheduler and kubelet");
+
 impl Controller for Simulation {
-    const NAME: &'static str = "stand-in for scheduler and kubelet";
-
-    fn queue(&self) -> &WorkQueue {
-        &self.queue
-    }
-
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(pod) = self.pods.get(key) else { return Ok(None) };
         let namespace = &pod.metadata.namespace;

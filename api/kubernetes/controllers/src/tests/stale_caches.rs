@@ -10,7 +10,7 @@ use crate::namespace::Namespaces;
 use crate::replicaset::ReplicaSets;
 
 async fn context() -> Arc<ControllerContext> {
-    Arc::new(ControllerContext::new(api_server().await, Features::default()))
+    Arc::new(ControllerContext::new(api_server().await, Config::default(), Features::default()))
 }
 
 async fn list(client: &Client, gvr: &Gvr) -> Vec<Value> {
@@ -60,7 +60,7 @@ async fn a_namespace_that_is_created_again_keeps_its_content() {
 async fn a_deleted_owner_does_not_replace_its_orphans() {
     let context = context().await;
     let client = &context.client;
-    let controller = ReplicaSets::new(&context, &Config::default());
+    let controller = ReplicaSets::new(&context);
     let key = Key::from("default/web");
     create(client, &Gvr::REPLICA_SETS, deployment(1)).await;
     refresh(client, &Gvr::REPLICA_SETS, &context.replica_sets).await;
@@ -80,7 +80,7 @@ async fn a_deleted_owner_does_not_replace_its_orphans() {
 async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
     let context = context().await;
     let client = &context.client;
-    let controller = Jobs::new(&context, &Config::default());
+    let controller = Jobs::new(&context);
     let key = Key::from("default/work");
     let mut template = template("v1");
     template["spec"]["restartPolicy"] = "Never".into();
@@ -119,9 +119,13 @@ async fn a_job_does_not_repeat_a_creation_whose_response_was_lost() {
     let gateway =
         Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
     let transport = LostResponses(gateway.transport(User::new("controllers", &["system:masters"])));
-    let context = Arc::new(ControllerContext::new(Client::new(Arc::new(transport), "test"), Features::default()));
+    let context = Arc::new(ControllerContext::new(
+        Client::new(Arc::new(transport), "test"),
+        Config::default(),
+        Features::default(),
+    ));
     let client = &context.client;
-    let controller = Jobs::new(&context, &Config::default());
+    let controller = Jobs::new(&context);
     let key = Key::from("default/work");
     let mut template = template("v1");
     template["spec"]["restartPolicy"] = "Never".into();

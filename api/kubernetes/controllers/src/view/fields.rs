@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use kelson_objects::json_view;
+use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,6 +22,11 @@ pub(crate) fn seconds(text: Option<&str>) -> Seconds {
 /// Converts a time to seconds since 1970.
 pub(crate) fn since_epoch(at: SystemTime) -> Seconds {
     at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |age| i64::try_from(age.as_secs()).unwrap_or(i64::MAX))
+}
+
+/// Returns the time of the cluster's clock.
+pub(crate) fn now_seconds() -> Seconds {
+    since_epoch(clock::now())
 }
 
 /// Formats seconds since 1970 as a Kubernetes timestamp.
@@ -69,6 +75,11 @@ impl Condition {
 /// Returns the condition of a type.
 pub(crate) fn condition<'a>(conditions: &'a [Condition], kind: &str) -> Option<&'a Condition> {
     conditions.iter().find(|condition| condition.kind == kind)
+}
+
+/// Whether the condition of a type has the status `True`.
+pub(crate) fn is_true(conditions: &[Condition], kind: &str) -> bool {
+    condition(conditions, kind).is_some_and(|found| found.status == "True")
 }
 
 /// Returns since when the condition of a type has this status, which is `now` if the status is new.

@@ -33,7 +33,8 @@ pub(crate) use daemonset::{ControllerRevision, DaemonSet, DaemonSetStatus};
 pub(crate) use deployment::{Deployment, DeploymentStatus};
 pub(crate) use disruption_budget::{ClusterRole, DisruptionBudget, DisruptionBudgetStatus};
 pub(crate) use fields::{
-    Condition, IntOrPercent, Port, Seconds, condition, rfc3339, seconds, since_epoch, transition_time,
+    Condition, IntOrPercent, Port, Seconds, condition, is_true, now_seconds, rfc3339, seconds, since_epoch,
+    transition_time,
 };
 pub(crate) use job::{Job, JobStatus, PodFailurePolicyRule, Uncounted};
 pub(crate) use node::{Lease, Node, Taint};

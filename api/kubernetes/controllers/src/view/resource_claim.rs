@@ -7,7 +7,6 @@ use serde::Serialize;
 
 /// A ResourceClaim with its devices and consumers.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct ResourceClaim {
     pub metadata: ObjectMeta,
     #[serde(deserialize_with = "null_default")]
@@ -15,26 +14,22 @@ pub(crate) struct ResourceClaim {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct ClaimStatus {
     pub allocation: Option<Allocation>,
     pub reserved_for: Vec<Consumer>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct Allocation {
     devices: AllocatedDevices,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct AllocatedDevices {
     results: Vec<AllocatedDevice>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct AllocatedDevice {
     pub driver: String,
     pub pool: String,

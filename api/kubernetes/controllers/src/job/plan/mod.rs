@@ -15,12 +15,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::backoff::{Backoff, finished_time};
 use super::indexes;
 use super::policy::{FailureAction, failure_action, matched_success_rule};
-use crate::view::{Condition, Job, JobStatus, Phase, Pod, Seconds, Uncounted, condition, rfc3339, seconds};
+use crate::control::has_finalizer;
+use crate::events::Notice;
+use crate::view::{Condition, Job, JobStatus, Phase, Pod, Seconds, Uncounted, condition, is_true, rfc3339, seconds};
 
 /// Finalizer of pods that are not counted yet.
 pub(super) const TRACKING: &str = "batch.kubernetes.io/job-tracking";
@@ -55,8 +57,7 @@ pub(super) struct Plan {
     pub create: Vec<NewPod>,
 
     pub recheck: Option<Duration>,
-    /// Events: whether they are of type `Normal`, the reason, and the message.
-    pub events: Vec<(bool, &'static str, String)>,
+    pub events: Vec<Notice>,
 }
 
 /// Pod to create.
@@ -99,7 +100,8 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: &mut Backoff, may_writ
         return planner.plan;
     }
     if job.metadata.is_terminating() || is_finished(job) {
-        planner.remove_finalizers();
+        // All pods lose their finalizers.
+        planner.plan.release = pods.iter().filter(|pod| is_tracked(pod)).cloned().collect();
         return planner.plan;
     }
     let has_ended = |pod: &&Arc<Pod>| is_tracked(pod) && (pod.phase == Phase::Succeeded || planner.is_failed(pod));
@@ -144,7 +146,7 @@ fn limit(job: &Job) -> u32 {
 
 /// Whether a pod has the tracking finalizer.
 pub(super) fn is_tracked(pod: &Pod) -> bool {
-    pod.metadata.finalizers.iter().any(|finalizer| finalizer == TRACKING)
+    has_finalizer(&pod.metadata, TRACKING)
 }
 
 /// Whether terminating pods are replaced only after they have finished.
@@ -159,18 +161,13 @@ fn index_failures(pod: &Pod) -> u32 {
 }
 
 impl Planner<'_> {
-    /// Removes the finalizers of all pods of a finished Job.
-    fn remove_finalizers(&mut self) {
-        self.plan.release = self.pods.iter().filter(|pod| is_tracked(pod)).cloned().collect();
-    }
-
     /// Moves uids from the list to the counts if their pods have no finalizer any more, or are deleted.
     fn settle(&mut self) {
-        let tracked: FxHashMap<&str, ()> =
-            self.pods.iter().filter(|pod| is_tracked(pod)).map(|pod| (&*pod.metadata.uid, ())).collect();
+        let tracked: FxHashSet<&str> =
+            self.pods.iter().filter(|pod| is_tracked(pod)).map(|pod| &*pod.metadata.uid).collect();
         let count = |uids: &mut Vec<String>| {
             let before = uids.len();
-            uids.retain(|uid| tracked.contains_key(uid.as_str()));
+            uids.retain(|uid| tracked.contains(uid.as_str()));
             i64::try_from(before - uids.len()).unwrap_or(0)
         };
         let succeeded = count(&mut self.uncounted.succeeded);
@@ -290,7 +287,7 @@ impl Planner<'_> {
     }
 
     fn has(&self, kind: &str) -> bool {
-        condition(&self.plan.status.conditions, kind).is_some_and(|found| found.status == "True")
+        is_true(&self.plan.status.conditions, kind)
     }
 
     fn set(&mut self, kind: &str, status: &str, reason: &str, message: &str) {
@@ -392,12 +389,12 @@ impl Planner<'_> {
         if suspended && !self.has(SUSPENDED) {
             self.set(SUSPENDED, "True", "JobSuspended", "Job suspended");
             self.plan.status.start_time = None;
-            self.plan.events.push((true, "Suspended", "Job suspended".into()));
+            self.plan.events.push(Notice::normal("Suspended", "Job suspended"));
         } else if !suspended && self.has(SUSPENDED) {
             self.set(SUSPENDED, "False", "JobResumed", "Job resumed");
             // `activeDeadlineSeconds` starts again.
             self.plan.status.start_time = Some(rfc3339(self.now));
-            self.plan.events.push((true, "Resumed", "Job resumed".into()));
+            self.plan.events.push(Notice::normal("Resumed", "Job resumed"));
         }
     }
 
@@ -440,12 +437,12 @@ impl Planner<'_> {
                 self.plan.status.completion_time = Some(rfc3339(self.now));
                 if self.job.spec.completions.is_some_and(|completions| self.plan.status.succeeded > completions) {
                     let message = "Too many succeeded pods running after completion count reached";
-                    self.plan.events.push((false, "TooManySucceededPods", message.into()));
+                    self.plan.events.push(Notice::warning("TooManySucceededPods", message));
                 }
-                self.plan.events.push((true, "Completed", "Job completed".into()));
+                self.plan.events.push(Notice::normal("Completed", "Job completed"));
             } else {
                 let reason = FAILURE_REASONS.into_iter().find(|reason| *reason == found.reason);
-                self.plan.events.push((false, reason.unwrap_or("BackoffLimitExceeded"), found.message));
+                self.plan.events.push(Notice::warning(reason.unwrap_or("BackoffLimitExceeded"), found.message));
             }
             return;
         }

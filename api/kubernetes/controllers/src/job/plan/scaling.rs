@@ -49,13 +49,11 @@ impl Planner<'_> {
             if wait > 0 {
                 return self.look_again(wait);
             }
-        }
-        let vacant = self.vacant(&active, missing);
-        if self.job.spec.backoff_limit_per_index.is_none() {
-            self.plan.create = vacant.into_iter().map(|index| NewPod { index, failures: None }).collect();
+            let vacant = self.vacant(&active, missing).into_iter();
+            self.plan.create = vacant.map(|index| NewPod { index, failures: None }).collect();
             return;
         }
-        for index in vacant {
+        for index in self.vacant(&active, missing) {
             let replaced = index.and_then(|index| self.unreplaced.get(&index));
             let wait = replaced.map_or(0, |pod| {
                 self.backoff.remaining_after(index_failures(pod).saturating_add(1), finished_time(pod), self.now)

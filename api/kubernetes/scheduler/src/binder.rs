@@ -1,13 +1,13 @@
 //! Requests to the API server: bindings, evictions and status reports.
 
-use kelson_objects::core::{Pod, PodCondition};
+use kelson_objects::core::{PodCondition, PodStatus};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
 use serde::Serialize;
 use serde::de::IgnoredAny;
+use serde_json::Value;
 use serde_json::json;
 
-use crate::binding::Eviction;
-use crate::binding::{BindingResult, PodBinding, StatusReport};
+use crate::binding::{BindingResult, Eviction, PodBinding, StatusReport};
 use crate::view::{PREEMPTED, PodView};
 
 #[derive(Serialize)]
@@ -72,11 +72,8 @@ pub async fn refusal(client: &Client, binding: &PodBinding, message: String) -> 
 /// Writes the chosen node to `status.nominatedNodeName`, so that autoscalers keep the node while volumes or devices are
 /// prepared. A failure does not stop the binding.
 pub async fn announce(client: &Client, binding: &PodBinding) {
-    let meta = binding.view.meta();
-    let patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "nominatedNodeName": &*binding.node } });
-    if let Err(error) = client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await
-    {
-        tracing::debug!(%error, pod = meta.key(), "nominated node not written");
+    if let Err(error) = patch_status(client, &binding.view, json!({"nominatedNodeName": &*binding.node})).await {
+        tracing::debug!(%error, pod = binding.view.meta().key(), "nominated node not written");
     }
 }
 
@@ -103,11 +100,9 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         "message": eviction.condition_message(),
         "lastTransitionTime": timestamp::now(),
     });
-    let patch = json!({ "metadata": { "uid": &*meta.uid }, "status": { "conditions": [condition] } });
-    match client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await {
+    match patch_status(client, &eviction.victim, json!({"conditions": [condition]})).await {
         Err(error) if error.is_gone() => return Ok(()),
-        Err(error) => return Err(error),
-        Ok(()) => {}
+        patched => patched?,
     }
     let options = json!({ "preconditions": { "uid": &*meta.uid } });
     match client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await {
@@ -121,7 +116,6 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
 /// # Errors
 /// Returns the error of the API server. The report is lost then.
 pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiError> {
-    let meta = report.view.meta();
     let mut condition = PodCondition::from(json!({
         "type": "PodScheduled",
         "status": "False",
@@ -132,12 +126,19 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
     if report.view.condition.as_ref().is_none_or(|condition| &*condition.status != "False") {
         condition.set_last_transition_time(timestamp::now());
     }
-    let mut patch = Pod::from(json!({ "metadata": { "uid": &*meta.uid }, "status": {} }));
+    let mut status = PodStatus::from(json!({}));
     if report.has_condition() {
-        patch.status_mut().conditions_mut().push(condition);
+        status.conditions_mut().push(condition);
     }
     if let Some(node) = &report.nominated {
-        patch.status_mut().set_nominated_node_name(&**node);
+        status.set_nominated_node_name(&**node);
     }
+    patch_status(client, &report.view, status.into()).await
+}
+
+/// Merges fields into the status of a pod, unless another pod has taken its name.
+async fn patch_status(client: &Client, pod: &PodView, status: Value) -> Result<(), ApiError> {
+    let meta = pod.meta();
+    let patch = json!({"metadata": {"uid": &*meta.uid}, "status": status});
     client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await
 }

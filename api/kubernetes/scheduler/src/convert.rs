@@ -1,5 +1,6 @@
 //! Conversion of API fields to the types of the scheduler core.
 
+use std::hash::Hash;
 use std::sync::Arc;
 
 use kelson_common::json::Cursor;
@@ -9,6 +10,7 @@ use kelson_sched::{
     LabelSelector, Labels, NodeSelectorTerm, Operator, Requirement, TaintEffect, Toleration, TolerationOperator,
 };
 use kelson_wire::kube::ObjectMeta;
+use rustc_hash::FxHashMap;
 
 use crate::raw;
 
@@ -73,6 +75,14 @@ pub fn object_meta(metadata: &meta::ObjectMeta) -> ObjectMeta {
 pub fn controller_uid(metadata: &meta::ObjectMeta) -> Option<Arc<str>> {
     let controller = metadata.owner_references().iter().find(|owner| owner.controller() == Some(true))?;
     Some(controller.uid().into())
+}
+
+/// Sets the entry of an object, or removes that of a deleted one. Returns the earlier value.
+pub fn set_entry<K: Clone + Eq + Hash, V>(map: &mut FxHashMap<K, V>, key: &K, value: Option<V>) -> Option<V> {
+    match value {
+        Some(value) => map.insert(key.clone(), value),
+        None => map.remove(key),
+    }
 }
 
 /// Copies strings.

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use crate::binding::DEFAULT_SCHEDULER;
 use crate::configuration::ProfileSettings;
+use crate::view::PodView;
 
 /// A recorder for each profile.
 pub struct ProfileRecorders(Vec<(&'static str, Recorder)>);
@@ -19,9 +20,10 @@ impl ProfileRecorders {
         ProfileRecorders(names.map(|name| (name, Recorder::new(client.clone(), name, per_second))).collect())
     }
 
-    /// Returns the recorder for a `spec.schedulerName`.
-    pub fn of(&self, scheduler: &str) -> &Recorder {
-        &self.0.iter().find(|(name, _)| *name == scheduler).unwrap_or(&self.0[0]).1
+    /// Records an event of a pod under the name of a scheduler.
+    pub fn record(&self, scheduler: &str, pod: &PodView, kind: &'static str, reason: &'static str, message: &str) {
+        let (_, recorder) = self.0.iter().find(|(name, _)| *name == scheduler).unwrap_or(&self.0[0]);
+        recorder.event(&pod.reference(), kind, reason, message);
     }
 }
 

@@ -12,8 +12,7 @@ use crate::features::Features;
 use crate::kinds::{POD_GROUPS, QUEUED_GROUPS, TOPOLOGIES};
 use crate::model::Model;
 use crate::settings::Settings;
-use crate::view::OwnerKind;
-use crate::view::PodView;
+use crate::view::{OwnerKind, PodView};
 
 /// Objects per page of a list request.
 const PAGE: usize = 500;
@@ -202,11 +201,8 @@ impl Model {
         }
 
         if let Some(rules) = self.features.taint_rules() {
-            match all(client, &rules).await {
-                // The roles of older versions do not have this right.
-                Err(ApiError::Status { code: 403, .. }) => {}
-                listed => listed?.iter().for_each(|delta| self.taint_rule_changed(delta, 0)),
-            }
+            // The roles of older versions do not have this right.
+            readable(client, &rules).await?.iter().for_each(|delta| self.taint_rule_changed(delta, 0));
         }
         all(client, &Gvr::RESOURCE_SLICES).await?.iter().for_each(|delta| self.resource_slice_changed(delta, 0));
         all(client, &Gvr::DEVICE_CLASSES).await?.iter().for_each(|delta| self.device_class_changed(delta, 0));

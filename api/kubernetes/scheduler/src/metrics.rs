@@ -284,9 +284,7 @@ impl Metrics {
         for ((event, queue), pods) in &counts.incoming {
             page.sample(name, &[("event", event), ("queue", queue)], pods);
         }
-        let name = "scheduler_preemption_attempts_total";
-        page.describe(name, Kind::Counter, "Attempts to make room by preemption.");
-        page.sample(name, &[], counts.preemptions);
+        page.counter("scheduler_preemption_attempts_total", "Attempts to make room by preemption.", counts.preemptions);
         let name = "scheduler_preemption_victims";
         page.describe(name, Kind::Histogram, "Pods evicted for another one.");
         counts.victims.write(page, name, &[]);

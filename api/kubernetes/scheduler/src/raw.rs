@@ -110,7 +110,6 @@ impl<'de: 'a, 'a> Deserialize<'de> for StringMap<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Meta<'a> {
     pub name: Text<'a>,
     pub namespace: Text<'a>,
@@ -126,7 +125,6 @@ pub struct Meta<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct OwnerReference<'a> {
     pub api_version: Text<'a>,
     pub kind: Text<'a>,
@@ -136,7 +134,6 @@ pub struct OwnerReference<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Annotations<'a> {
     #[serde(rename = "pod-group-name")]
     pub pod_group: Text<'a>,
@@ -153,7 +150,7 @@ pub struct Annotations<'a> {
 }
 
 /// An object of any kind, with the parts of its spec and status that are read.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(default, bound = "'de: 'a, Spec: Default + Deserialize<'de>, Status: Default + Deserialize<'de>")]
 pub struct Object<'a, Spec, Status = IgnoredAny> {
     #[serde(deserialize_with = "null_default")]
@@ -167,7 +164,6 @@ pub struct Object<'a, Spec, Status = IgnoredAny> {
 pub type Pod<'a> = Object<'a, PodSpec<'a>, PodStatus<'a>>;
 
 #[json_view]
-#[derive(Debug)]
 pub struct PodStatus<'a> {
     pub phase: Text<'a>,
     pub start_time: Option<Text<'a>>,
@@ -179,14 +175,12 @@ pub struct PodStatus<'a> {
 
 /// Resource claim of a pod. In the status: the name of a generated claim, if one was needed.
 #[json_view]
-#[derive(Debug)]
 pub struct PodClaim<'a> {
     pub name: Text<'a>,
     pub resource_claim_name: Option<Text<'a>>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Condition<'a> {
     #[serde(rename = "type")]
     pub kind: Text<'a>,
@@ -196,7 +190,6 @@ pub struct Condition<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct PodSpec<'a> {
     pub node_name: Text<'a>,
     pub scheduler_name: Text<'a>,
@@ -222,7 +215,6 @@ pub struct PodSpec<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Container<'a> {
     pub name: Text<'a>,
     pub image: Text<'a>,
@@ -234,14 +226,12 @@ pub struct Container<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Requirements<'a> {
     pub requests: StringMap<'a>,
     pub limits: StringMap<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Port<'a> {
     #[serde(deserialize_with = "null_default")]
     pub host_port: i64,
@@ -253,7 +243,6 @@ pub struct Port<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Affinity<'a> {
     pub node_affinity: Option<NodeAffinity<'a>>,
     pub pod_affinity: core::PodAffinity,
@@ -262,7 +251,6 @@ pub struct Affinity<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct NodeAffinity<'a> {
     #[serde(rename = "requiredDuringSchedulingIgnoredDuringExecution")]
     pub required: Option<NodeSelector<'a>>,
@@ -271,13 +259,11 @@ pub struct NodeAffinity<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct NodeSelector<'a> {
     pub node_selector_terms: Vec<Term<'a>>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Preferred<'a> {
     #[serde(deserialize_with = "null_default")]
     pub weight: i32,
@@ -286,14 +272,12 @@ pub struct Preferred<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Term<'a> {
     pub match_expressions: Vec<Requirement<'a>>,
     pub match_fields: Vec<Requirement<'a>>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Requirement<'a> {
     pub key: Text<'a>,
     pub operator: Text<'a>,
@@ -301,7 +285,6 @@ pub struct Requirement<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Toleration<'a> {
     pub key: Text<'a>,
     pub operator: Text<'a>,
@@ -312,7 +295,6 @@ pub struct Toleration<'a> {
 pub type Node<'a> = Object<'a, NodeSpec<'a>, NodeStatus<'a>>;
 
 #[json_view]
-#[derive(Debug)]
 pub struct NodeSpec<'a> {
     #[serde(deserialize_with = "null_default")]
     pub unschedulable: bool,
@@ -320,7 +302,6 @@ pub struct NodeSpec<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Taint<'a> {
     pub key: Text<'a>,
     pub value: Text<'a>,
@@ -328,7 +309,6 @@ pub struct Taint<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct NodeStatus<'a> {
     pub allocatable: StringMap<'a>,
     pub images: Vec<Image<'a>>,
@@ -336,7 +316,6 @@ pub struct NodeStatus<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct Image<'a> {
     pub names: Vec<Text<'a>>,
     #[serde(deserialize_with = "null_default")]
@@ -348,13 +327,11 @@ pub type Namespace<'a> = Object<'a, IgnoredAny>;
 pub type DisruptionBudget<'a> = Object<'a, SelectorSpec, BudgetStatus>;
 
 #[json_view]
-#[derive(Debug)]
 pub struct SelectorSpec {
     pub selector: meta::LabelSelector,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub struct BudgetStatus {
     #[serde(deserialize_with = "null_default")]
     pub disruptions_allowed: i32,
@@ -365,7 +342,6 @@ pub struct BudgetStatus {
 pub type PairsOwner<'a> = Object<'a, PairsSpec<'a>>;
 
 #[json_view]
-#[derive(Debug)]
 pub struct PairsSpec<'a> {
     pub selector: StringMap<'a>,
 }
@@ -374,7 +350,6 @@ pub struct PairsSpec<'a> {
 pub type SelectorOwner<'a> = Object<'a, SelectorSpec>;
 
 #[json_view]
-#[derive(Debug)]
 pub struct SchedulingGroup<'a> {
     pub pod_group_name: Text<'a>,
 }

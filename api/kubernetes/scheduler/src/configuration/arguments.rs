@@ -29,7 +29,7 @@ pub fn bind_within(mut fields: Fields<'_>) -> Option<Duration> {
     let mut shape = Vec::new();
     fields.each("shape", |mut point| shape.push(["utilization", "score"].map(|name| point.number(name).unwrap_or(0))));
     if !shape.is_empty() && shape != [[0, 10], [100, 0]] {
-        fields.say(format!("{}: Forbidden: only the default shape is supported; remove it", fields.at("shape")));
+        fields.refuse("shape", "Forbidden: only the default shape is supported; remove it");
     }
     seconds.and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs)
 }
@@ -87,8 +87,7 @@ fn weighted(fields: &mut Fields<'_>, name: &str) -> Option<Vec<(Arc<str>, i64)>>
         let resource = one.text("name").unwrap_or_default();
         let weight = one.number_in("weight", 1, 100).unwrap_or(1);
         if resources.iter().any(|(have, _)| **have == *resource) {
-            let path = one.at("name");
-            one.say(format!("{path}: Duplicate value: {resource:?}"));
+            one.refuse("name", &format!("Duplicate value: {resource:?}"));
         }
         resources.push((resource.into(), weight));
     });
@@ -122,8 +121,7 @@ fn fit(mut fields: Fields<'_>, profile: &mut Profile) {
         "LeastAllocated" => FitStrategy::LeastAllocated,
         "MostAllocated" => FitStrategy::MostAllocated,
         "RequestedToCapacityRatio" if shape.is_empty() => {
-            let path = strategy.at("requestedToCapacityRatio.shape");
-            strategy.say(format!("{path}: Required value: at least one point must be specified"));
+            strategy.refuse("requestedToCapacityRatio.shape", "Required value: at least one point must be specified");
             FitStrategy::LeastAllocated
         }
         "RequestedToCapacityRatio" => FitStrategy::RequestedToCapacityRatio(shape),
@@ -168,16 +166,15 @@ fn spread(mut fields: Fields<'_>, profile: &mut Profile) {
         }
         let topology_key = one.text("topologyKey").unwrap_or_default();
         if topology_key.is_empty() {
-            let path = one.at("topologyKey");
-            one.say(format!("{path}: Required value: can not be empty"));
+            one.refuse("topologyKey", "Required value: can not be empty");
         }
         let when = one.text("whenUnsatisfiable").unwrap_or_default();
         if !matches!(when.as_str(), "DoNotSchedule" | "ScheduleAnyway") {
             one.unsupported("whenUnsatisfiable", &when, &["DoNotSchedule", "ScheduleAnyway"]);
         }
         if !one.take("labelSelector").is_null() {
-            let path = one.at("labelSelector");
-            one.say(format!("{path}: Forbidden: constraint must not define a selector, as they deduced for each pod"));
+            let why = "Forbidden: constraint must not define a selector, as they deduced for each pod";
+            one.refuse("labelSelector", why);
         }
         constraints.push(SpreadConstraint {
             max_skew: max_skew.clamp(1, i64::from(i32::MAX)) as i32,

@@ -142,6 +142,11 @@ impl<'a> Fields<'a> {
         self.complaints.invalid.push(text);
     }
 
+    /// Adds an error with a message about a field.
+    pub fn refuse(&mut self, name: &str, why: &str) {
+        self.say(format!("{}: {why}", self.at(name)));
+    }
+
     /// Adds an error for a field whose value is none of the supported ones.
     pub fn unsupported(&mut self, name: &str, value: &str, supported: &[&str]) {
         let supported = supported.join("\", \"");

@@ -18,8 +18,7 @@ use kelson_sched::{Profile, QueueConfig};
 use serde_json::Value;
 
 pub use crate::configuration::extensions::Extensions;
-use crate::configuration::extensions::OPTIONAL_PLUGINS;
-use crate::configuration::extensions::ProfileExtensions;
+use crate::configuration::extensions::{OPTIONAL_PLUGINS, ProfileExtensions};
 use crate::configuration::fields::{Complaints, Fields};
 use crate::extenders;
 
@@ -143,16 +142,9 @@ pub fn read_extended(
     drop(fields);
     complaints.into_result()?;
     let parallelism = parallelism.and_then(|threads| usize::try_from(threads).ok());
-    Ok((
-        Configuration { leader_election, kubeconfig, profiles, waits },
-        Extensions {
-            profiles: optional,
-            written_profiles,
-            has_extenders: !extenders.is_empty(),
-            extenders,
-            parallelism,
-        },
-    ))
+    let has_extenders = !extenders.is_empty();
+    let extensions = Extensions { profiles: optional, written_profiles, has_extenders, extenders, parallelism };
+    Ok((Configuration { leader_election, kubeconfig, profiles, waits }, extensions))
 }
 
 fn leader_election(mut fields: Fields<'_>, duration: impl Fn(&str) -> Result<Duration, String>) -> LeaderElection {
@@ -224,8 +216,7 @@ fn read_profile(mut fields: Fields<'_>) -> (ProfileSettings, ProfileExtensions) 
     let mut devices_within = BIND_WITHIN;
     if let Some(name) = fields.text("schedulerName") {
         if name.is_empty() {
-            let path = fields.at("schedulerName");
-            fields.say(format!("{path}: Required value"));
+            fields.refuse("schedulerName", "Required value");
         }
         core.name = name.into();
     }
@@ -239,8 +230,7 @@ fn read_profile(mut fields: Fields<'_>) -> (ProfileSettings, ProfileExtensions) 
     fields.each("pluginConfig", |mut entry| {
         let name = entry.text("name").unwrap_or_default();
         if !configured.insert(name.clone()) {
-            let path = entry.at("name");
-            entry.say(format!("{path}: Duplicate value: {name:?}"));
+            entry.refuse("name", &format!("Duplicate value: {name:?}"));
         }
         if !plugins::is_known(&name) {
             if let Some(at) = unread.iter().position(|(plugin, _)| plugin.name == name) {

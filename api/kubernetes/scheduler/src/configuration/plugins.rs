@@ -31,19 +31,6 @@ const KNOWN: &[(&str, i64)] = &[
     ("NodeDeclaredFeatures", 0),
 ];
 
-/// Plugins with a score.
-const SCORING: &[&str] = &[
-    "TaintToleration",
-    "NodeAffinity",
-    "NodeResourcesFit",
-    "PodTopologySpread",
-    "InterPodAffinity",
-    "DynamicResources",
-    "NodeResourcesBalancedAllocation",
-    "ImageLocality",
-    "VolumeBinding",
-];
-
 /// Plugins that cannot score without `preScore`.
 const NEED_PRE_SCORE: &[&str] = &["TaintToleration", "PodTopologySpread", "InterPodAffinity"];
 
@@ -103,6 +90,11 @@ pub fn is_known(name: &str) -> bool {
     KNOWN.iter().any(|(known, _)| *known == name)
 }
 
+/// 0 for a plugin whose score has no weight, or that has no score.
+fn default_weight(name: &str) -> i64 {
+    KNOWN.iter().find(|(known, _)| *known == name).map_or(0, |(_, weight)| *weight)
+}
+
 /// Reads `plugins`.
 pub fn read(mut fields: Fields<'_>) -> Plugins {
     let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
@@ -111,17 +103,16 @@ pub fn read(mut fields: Fields<'_>) -> Plugins {
     }
     for (point, needed) in [("queueSort", "PrioritySort"), ("bind", "DefaultBinder")] {
         if !sets[point].allows(needed, sets["multiPoint"].allows(needed, true)) {
-            fields.say(format!("{}: Forbidden: {needed} cannot be turned off", fields.at(point)));
+            fields.refuse(point, &format!("Forbidden: {needed} cannot be turned off"));
         }
     }
     let weight = |name: &str| -> i64 {
-        let default = KNOWN.iter().find(|(known, _)| *known == name).map_or(0, |(_, weight)| *weight);
         let everywhere = sets["multiPoint"].allows(name, true);
         let is_prepared = sets["preScore"].allows(name, true) || !NEED_PRE_SCORE.contains(&name);
         let on = sets["score"].allows(name, everywhere) && is_prepared;
         // A plugin that is enabled without a weight has 1, not its default.
         let named = ["score", "multiPoint"].iter().find_map(|point| sets[point].enabled.get(name).copied());
-        if on { named.unwrap_or(default).max(1) } else { 0 }
+        if on { named.unwrap_or(default_weight(name)).max(1) } else { 0 }
     };
     let weights = ScoreWeights {
         fit: weight("NodeResourcesFit"),
@@ -143,7 +134,7 @@ pub fn read(mut fields: Fields<'_>) -> Plugins {
     if weight("VolumeBinding") == 0 {
         filters.disable_storage_score();
     } else if sets["score"].weight("VolumeBinding").is_some_and(|weight| weight != 1) {
-        fields.say(format!("{}: Forbidden: the weight of VolumeBinding must be 1", fields.at("score")));
+        fields.refuse("score", "Forbidden: the weight of VolumeBinding must be 1");
     }
     let everywhere = sets["multiPoint"].allows("DefaultPreemption", true);
     let optional = OPTIONAL_PLUGINS.iter().map(|plugin| state_of(plugin, &sets)).collect();
@@ -179,7 +170,7 @@ fn read_set(mut fields: Fields<'_>, point: &str, kind: &str) -> Set {
         }
         let extends = match optional {
             Some(optional) if point == "multiPoint" || optional.points.contains(&point) => true,
-            _ if point == "score" => SCORING.contains(&name.as_str()),
+            _ if point == "score" => default_weight(&name) > 0 || name == "VolumeBinding",
             _ => is_known(&name),
         };
         if !extends {

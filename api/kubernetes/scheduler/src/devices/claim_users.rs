@@ -1,9 +1,10 @@
 //! The unbound pods that name each ResourceClaim, whether or not it exists.
 
-use kelson_sched::{PodId, PodResourceClaim};
+use kelson_sched::PodId;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::devices::Key;
+use crate::devices::view::claim_name;
 use crate::view::PodView;
 
 #[derive(Debug, Default)]
@@ -30,10 +31,6 @@ impl ClaimUsers {
 }
 
 fn keys(pod: &PodView) -> impl Iterator<Item = Key> {
-    pod.template.claims.iter().filter(|_| pod.node_name.is_empty()).filter_map(|claim| match claim {
-        PodResourceClaim::Named(claim) | PodResourceClaim::Generated { claim, .. } => {
-            Some((pod.template.namespace.clone(), claim.clone()))
-        }
-        PodResourceClaim::Awaited { .. } => None,
-    })
+    let names = pod.template.claims.iter().filter(|_| pod.node_name.is_empty()).filter_map(claim_name);
+    names.map(|name| (pod.template.namespace.clone(), name.clone()))
 }

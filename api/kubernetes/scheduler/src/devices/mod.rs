@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::convert::set_entry;
 use crate::devices::taint_rule::TaintRule;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
 
@@ -52,10 +53,7 @@ impl DeviceObjects {
 
     /// Sets or removes a claim.
     pub fn set_claim(&mut self, key: &Key, view: Option<&Arc<ResourceClaimView>>) {
-        let before = match view {
-            Some(view) => self.claims.insert(key.clone(), view.clone()),
-            None => self.claims.remove(key),
-        };
+        let before = set_entry(&mut self.claims, key, view.cloned());
         if let Some(pod) = before.as_ref().and_then(|before| before.extended_for())
             && let Some(keys) = self.extended_claims.get_mut(pod)
         {

@@ -10,7 +10,7 @@ use kelson_objects::Object;
 use kelson_objects::resource::ResourceClaim;
 use kelson_sched::AllocatedDevice;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind, timestamp};
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
 use crate::devices::extended::ExtendedClaim;
@@ -133,15 +133,11 @@ async fn create(client: &Client, object: &Value) -> Result<Arc<ResourceClaimView
 /// Returns the error of the API server.
 pub async fn delete(client: &Client, claim: &ResourceClaimView) -> Result<(), ApiError> {
     let meta = claim.meta();
-    let namespace = &meta.namespace;
-    let name = &meta.name;
     let patch = json!({"metadata": {"uid": &*meta.uid, "$deleteFromPrimitiveList/finalizers": [PROTECTION]}});
     let options = json!({"preconditions": {"uid": &*meta.uid}});
     let deleted = async {
-        let _: IgnoredAny =
-            retry(None, || client.patch(&Gvr::RESOURCE_CLAIMS, namespace, name, "", PatchKind::Strategic, &patch))
-                .await?;
-        retry(None, || client.delete(&Gvr::RESOURCE_CLAIMS, namespace, name, &options)).await
+        patch_claim::<IgnoredAny>(client, meta, "", PatchKind::Strategic, &patch).await?;
+        retry(None, || client.delete(&Gvr::RESOURCE_CLAIMS, &meta.namespace, &meta.name, &options)).await
     };
     match deleted.await {
         Err(error) if error.is_gone() => Ok(()),
@@ -206,13 +202,10 @@ async fn attempt(
 ) -> Result<ResourceClaimView, (bool, ApiError)> {
     let meta = claim.meta();
     let mut version = meta.resource_version.clone();
-    let namespace = &meta.namespace;
-    let name = &meta.name;
     if given.is_some() && !meta.finalizers.iter().any(|have| have == PROTECTION) {
         let finalizers: Vec<&str> = meta.finalizers.iter().map(String::as_str).chain([PROTECTION]).collect();
         let patch = json!({"metadata": {"uid": &*meta.uid, "resourceVersion": &*version, "finalizers": finalizers}});
-        let patched: Result<Written, ApiError> =
-            retry(None, || client.patch(&Gvr::RESOURCE_CLAIMS, namespace, name, "", PatchKind::Merge, &patch)).await;
+        let patched = patch_claim::<Written>(client, meta, "", PatchKind::Merge, &patch).await;
         version = patched.map_err(|error| (true, error))?.metadata.resource_version;
     }
     let mut reserved_for = claim.reserved_for.clone();
@@ -226,9 +219,18 @@ async fn attempt(
         *allocation = given.allocation.clone().into();
         allocation.set_allocation_timestamp(timestamp::now());
     }
-    let patched =
-        retry(None, || client.patch(&Gvr::RESOURCE_CLAIMS, namespace, name, "status", PatchKind::Merge, &patch)).await;
-    patched.map_err(|error| (false, error))
+    patch_claim(client, meta, "status", PatchKind::Merge, patch.json()).await.map_err(|error| (false, error))
+}
+
+/// Patches a claim, or its subresource `part`, until there is a definite answer.
+async fn patch_claim<T: DeserializeOwned>(
+    client: &Client,
+    claim: &ObjectMeta,
+    part: &str,
+    kind: PatchKind,
+    patch: &Value,
+) -> Result<T, ApiError> {
+    retry(None, || client.patch(&Gvr::RESOURCE_CLAIMS, &claim.namespace, &claim.name, part, kind, patch)).await
 }
 
 /// Removes a pod from `status.reservedFor` of claims. Returns the claims that were written.
@@ -240,13 +242,7 @@ pub async fn release(client: &Client, claims: Vec<Arc<ResourceClaimView>>, pod: 
             "metadata": {"uid": &*meta.uid},
             "status": {"reservedFor": [{"$patch": "delete", "uid": pod}]},
         });
-        let namespace = &meta.namespace;
-        let name = &meta.name;
-        let patched: Result<ResourceClaimView, ApiError> = retry(None, || {
-            client.patch(&Gvr::RESOURCE_CLAIMS, namespace, name, "status", PatchKind::Strategic, &patch)
-        })
-        .await;
-        match patched {
+        match patch_claim(client, meta, "status", PatchKind::Strategic, &patch).await {
             Ok(claim) => written.push(Arc::new(claim)),
             Err(error) if error.is_gone() => {}
             Err(error) => tracing::warn!(%error, claim = meta.key(), "a claim stays reserved"),

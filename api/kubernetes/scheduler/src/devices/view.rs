@@ -264,6 +264,14 @@ impl From<resource::ResourceSlice> for ResourceSliceView {
     }
 }
 
+/// Returns the name of a pod's claim. `None` until the claim of a template has one.
+pub fn claim_name(used: &PodResourceClaim) -> Option<&Arc<str>> {
+    match used {
+        PodResourceClaim::Named(name) | PodResourceClaim::Generated { claim: name, .. } => Some(name),
+        PodResourceClaim::Awaited { .. } => None,
+    }
+}
+
 /// Adds a pod's resource claims to its template.
 pub fn complete(template: &mut PodTemplate, meta: &Meta<'_>, spec: &PodSpec<'_>, status: &PodStatus<'_>) {
     for used in &spec.resource_claims {

@@ -1,14 +1,13 @@
 //! The requests of a binding cycle: volumes, devices, and the binding itself.
 
-use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_wire::kube::Keyed;
 use tokio::time::Instant;
 
-use crate::binding::{BindingCycle, BindingResult, BindingStep, PodBinding};
-use crate::driver::{Driver, TaskResult, spawn};
+use crate::binding::{BindingCycle, BindingResult, BindingStep};
+use crate::driver::{Driver, TaskResult, finished, spawn};
 use crate::extenders::calls::Extenders;
 use crate::metrics::Attempt;
 use crate::retry::error_message;
@@ -156,12 +155,8 @@ impl Driver {
         }
         if self.model.has_binding_conditions(binding) {
             let message = format!("waiting for binding conditions for device on node {}", binding.node);
-            self.scheduled_events.of(&binding.view.scheduler_name).event(
-                &binding.view.reference(),
-                "Normal",
-                "BindingConditionsPending",
-                &message,
-            );
+            let pod = &binding.view;
+            self.scheduled_events.record(&pod.scheduler_name, pod, "Normal", "BindingConditionsPending", &message);
         }
         self.model.wait_for_devices(cycle, now);
     }
@@ -185,11 +180,12 @@ impl Driver {
     }
 
     pub(super) fn on_task_done(&mut self, answer: Result<TaskResult, tokio::task::JoinError>) {
+        let Some(answer) = finished(answer) else { return };
         let now = self.now();
         let within = u64::try_from(self.config.confirm_within.as_millis()).unwrap_or(u64::MAX);
         let confirm_by = now.saturating_add(within);
         match answer {
-            Ok(TaskResult::Binding(cycle, outcome, took, released)) => {
+            TaskResult::Binding(cycle, outcome, took, released) => {
                 self.model.claims_written(&released, now);
                 self.record_result(&cycle, &outcome, took, now);
                 let BindingCycle { binding, began, .. } = cycle;
@@ -202,7 +198,7 @@ impl Driver {
                         .insert((at, self.sequence), BindingCycle { binding: again, began, next: BindingStep::Bind });
                 }
             }
-            Ok(TaskResult::Volumes(cycle, written, took)) => {
+            TaskResult::Volumes(cycle, written, took) => {
                 let status = if written.is_ok() { "Success" } else { "Error" };
                 self.metrics.point(cycle.binding.profile, "PreBind", status, took);
                 match written {
@@ -211,7 +207,7 @@ impl Driver {
                 }
                 self.resume_volume_waits();
             }
-            Ok(TaskResult::Devices(cycle, hold, written, took)) => {
+            TaskResult::Devices(cycle, hold, written, took) => {
                 let status = if written.outcome.is_ok() { "Success" } else { "Error" };
                 self.metrics.point(cycle.binding.profile, "PreBind", status, took);
                 // The claims are updated before the reservation ends, so that the devices are never considered free in
@@ -225,19 +221,16 @@ impl Driver {
                     Err(why) => self.reject(cycle, "DynamicResources", &why, now),
                 }
             }
-            Ok(TaskResult::Abandoned(cycle, why, released)) => {
+            TaskResult::Abandoned(cycle, why, released) => {
                 self.model.claims_written(&released, now);
                 self.reject(cycle, "DynamicResources", &why, now);
             }
-            Ok(TaskResult::Deallocated(Ok(claim))) => self.model.claims_written(claim.as_slice(), now),
-            Ok(TaskResult::Deallocated(Err(error))) => tracing::debug!(%error, "devices not freed"),
-            Ok(TaskResult::Lookup(binding, outcome)) => {
+            TaskResult::Deallocated(Ok(claim)) => self.model.claims_written(claim.as_slice(), now),
+            TaskResult::Deallocated(Err(error)) => tracing::debug!(%error, "devices not freed"),
+            TaskResult::Lookup(binding, outcome) => {
                 // The lookup is repeated if there was no answer.
                 self.model.binding_ended(binding, outcome, confirm_by, now);
             }
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            // The runtime shuts down.
-            Err(_) => {}
         }
     }
 
@@ -249,7 +242,10 @@ impl Driver {
                 self.metrics.attempted(binding.profile, Attempt::Scheduled, 1, cycle.began.elapsed());
                 self.metrics.bound(binding.attempts, Duration::from_millis(now.saturating_sub(binding.since)));
                 self.metrics.point(binding.profile, "Bind", "Success", took);
-                self.record_scheduled_event(binding);
+                let pod = &binding.view;
+                let meta = pod.meta();
+                let message = format!("Successfully assigned {}/{} to {}", meta.namespace, meta.name, binding.node);
+                self.scheduled_events.record(&pod.scheduler_name, pod, "Normal", "Scheduled", &message);
             }
             BindingResult::Refused(_) => {
                 self.metrics.attempted(binding.profile, Attempt::Error, 1, cycle.began.elapsed());
@@ -258,11 +254,5 @@ impl Driver {
             BindingResult::Unknown(why) => tracing::debug!(%why, node = &*binding.node, "binding not answered"),
             BindingResult::Changed(_) | BindingResult::Gone => {}
         }
-    }
-
-    fn record_scheduled_event(&self, binding: &PodBinding) {
-        let reference = binding.view.reference();
-        let message = format!("Successfully assigned {}/{} to {}", reference.namespace, reference.name, binding.node);
-        self.scheduled_events.of(&binding.view.scheduler_name).event(&reference, "Normal", "Scheduled", &message);
     }
 }

@@ -15,7 +15,7 @@ use kelson_wire::clock;
 use kelson_wire::clock::activity::Busy;
 use kelson_wire::kube::{ApiError, Client, Keyed};
 use rustc_hash::FxHashMap;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -270,15 +270,10 @@ impl Driver {
                 let batch = model.schedule(limit, now);
                 (model, batch)
             });
-            match placed.await {
-                Ok((model, batch)) => {
-                    self.model = model;
-                    batch
-                }
-                // The model is lost, so the scheduler starts again.
-                Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-                Err(_) => return false,
-            }
+            // A panic loses the model, so the scheduler starts again.
+            let Some((model, batch)) = finished(placed.await) else { return false };
+            self.model = model;
+            batch
         };
         self.take_batch(batch, began);
         true
@@ -296,15 +291,10 @@ impl Driver {
         }
     }
 
-    fn on_question_done(&mut self, answer: Result<(LaneKey, Answer, Instant), tokio::task::JoinError>) {
-        match answer {
-            Ok((lane, answer, began)) => {
-                let batch = self.step(|model, now| model.extenders_answered(lane, answer, now));
-                self.take_batch(batch, began);
-            }
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            Err(_) => {}
-        }
+    fn on_question_done(&mut self, answer: Result<(LaneKey, Answer, Instant), JoinError>) {
+        let Some((lane, answer, began)) = finished(answer) else { return };
+        let batch = self.step(|model, now| model.extenders_answered(lane, answer, now));
+        self.take_batch(batch, began);
     }
 
     /// Runs a step that attempts one pod at a time. A panic puts that pod into quarantine.
@@ -396,6 +386,14 @@ impl Driver {
 /// Tokio compiles about 70 functions for each type of task, so the requests are boxed.
 fn spawn(tasks: &mut JoinSet<TaskResult>, request: impl Future<Output = TaskResult> + Send + 'static) {
     tasks.spawn(request.boxed());
+}
+
+/// Returns the result of a task, and passes its panic on. `None` if the runtime shuts down.
+fn finished<T>(task: Result<T, JoinError>) -> Option<T> {
+    match task {
+        Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
+        task => task.ok(),
+    }
 }
 
 async fn sleep_until(wake: Option<clock::Instant>) {

@@ -1,45 +1,28 @@
 //! Status reports, and the results of evictions and of writes to pod groups.
 
-use std::panic::resume_unwind;
-
 use kelson_sched::PodId;
 use kelson_wire::kube::{ApiError, Keyed};
+use tokio::task::JoinError;
 
 use crate::binder;
 use crate::binding::{Eviction, StatusReport};
-use crate::driver::{AfterReport, Driver};
+use crate::driver::{AfterReport, Driver, finished};
 use crate::pod_groups::status::ConditionWrite;
 
 impl Driver {
-    pub(super) fn on_eviction_done(
-        &mut self,
-        answer: Result<(Eviction, Result<(), ApiError>), tokio::task::JoinError>,
-    ) {
-        match answer {
-            Ok((eviction, Ok(()))) => {
-                let message = eviction.event_message();
-                self.scheduled_events.of(&eviction.scheduler).event(
-                    &eviction.victim.reference(),
-                    "Normal",
-                    "Preempted",
-                    &message,
-                );
-            }
-            Ok((eviction, Err(error))) => {
-                tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
-                self.model.eviction_failed(eviction.id, self.now());
-            }
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            Err(_) => {}
+    pub(super) fn on_eviction_done(&mut self, answer: Result<(Eviction, Result<(), ApiError>), JoinError>) {
+        let Some((eviction, outcome)) = finished(answer) else { return };
+        if let Err(error) = outcome {
+            tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
+            return self.model.eviction_failed(eviction.id, self.now());
         }
+        let message = eviction.event_message();
+        self.scheduled_events.record(&eviction.scheduler, &eviction.victim, "Normal", "Preempted", &message);
     }
 
-    pub(super) fn on_condition_done(&mut self, answer: Result<(ConditionWrite, bool), tokio::task::JoinError>) {
-        match answer {
-            Ok((write, is_written)) => self.model.pod_groups.conditions.finish(&write, is_written),
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            Err(_) => {}
-        }
+    pub(super) fn on_condition_done(&mut self, answer: Result<(ConditionWrite, bool), JoinError>) {
+        let Some((write, is_written)) = finished(answer) else { return };
+        self.model.pod_groups.conditions.finish(&write, is_written);
     }
 
     pub(super) fn send_report(&mut self, mut report: StatusReport) {
@@ -53,23 +36,15 @@ impl Driver {
         }
         self.reporting.insert(report.id, AfterReport::default());
         if report.has_condition() {
-            self.failed_events.of(&report.view.scheduler_name).event(
-                &report.view.reference(),
-                "Warning",
-                "FailedScheduling",
-                &report.message,
-            );
+            let pod = &report.view;
+            self.failed_events.record(&pod.scheduler_name, pod, "Warning", "FailedScheduling", &report.message);
         }
         let client = self.client.clone();
         self.reports.spawn(async move { (report.id, binder::report(&client, &report).await) });
     }
 
-    pub(super) fn on_report_done(&mut self, answer: Result<(PodId, Result<(), ApiError>), tokio::task::JoinError>) {
-        let (id, written) = match answer {
-            Ok(answer) => answer,
-            Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
-            Err(_) => return,
-        };
+    pub(super) fn on_report_done(&mut self, answer: Result<(PodId, Result<(), ApiError>), JoinError>) {
+        let Some((id, written)) = finished(answer) else { return };
         if let Err(error) = written {
             tracing::debug!(%error, "condition not written");
             self.model.report_failed(id);

@@ -159,7 +159,7 @@ fn read_pem(fields: &mut Fields<'_>, data: &str, file: &str) -> Vec<u8> {
     // An empty authority must not turn the verification off.
     let content = content.and_then(|content| if content.is_empty() { Err("is empty".into()) } else { Ok(content) });
     content.unwrap_or_else(|why| {
-        fields.say(format!("{}: {why}", fields.at(name)));
+        fields.refuse(name, &why);
         Vec::new()
     })
 }

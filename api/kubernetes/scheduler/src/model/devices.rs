@@ -5,27 +5,20 @@ use std::time::Duration;
 
 use kelson_sched::{
     Allocation, ClusterEvents, DeviceBackedResource, DeviceReservation, Diagnosis, EXTENDED_RESOURCE_CLAIM, Filter,
-    Pod, PodId, PodResourceClaim, Reason, ResourceSlice,
+    Pod, PodId, Reason, ResourceSlice,
 };
 use kelson_wire::kube::{Delta, Keyed};
 use serde::Deserialize;
 
 use crate::binding::PodBinding;
+use crate::convert::set_entry;
 use crate::devices::extended::{ExtendedClaim, ResourceRequests};
 use crate::devices::prebind::{ClaimAllocation, ClaimConsumer, ClaimWrites};
 use crate::devices::taint_rule::TaintRuleView;
-use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
+use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView, claim_name};
 use crate::devices::{Key, capacity};
 use crate::model::Model;
 use crate::view::PodView;
-
-/// Returns the name of an existing claim, or of one that will be created.
-fn name_of(used: &PodResourceClaim) -> Option<&Arc<str>> {
-    match used {
-        PodResourceClaim::Named(name) | PodResourceClaim::Generated { claim: name, .. } => Some(name),
-        PodResourceClaim::Awaited { .. } => None,
-    }
-}
 
 impl Model {
     /// Applies an update of a ResourceClaim.
@@ -114,7 +107,7 @@ impl Model {
     /// pod is then unschedulable, which deallocates them.
     pub(super) fn exclude_failed_claims(&mut self, view: &PodView) {
         let timeout = self.binding_timeout(self.profile(view).unwrap_or(0));
-        for name in view.template.claims.iter().filter_map(name_of) {
+        for name in view.template.claims.iter().filter_map(claim_name) {
             let key: Key = (view.meta().namespace.clone(), name.clone());
             let tracked = self.devices.claims.get(&key);
             if let Some(failed) = tracked.filter(|one| one.readiness.remaining(name, timeout).is_err()) {
@@ -129,10 +122,7 @@ impl Model {
     pub fn device_class_changed(&mut self, delta: &Delta<DeviceClassView>, now: u64) {
         self.queues.have_all_changed = true;
         let name = &delta.latest().meta().name;
-        match &delta.new {
-            Some(view) => self.devices.classes.insert(name.clone(), view.clone()),
-            None => self.devices.classes.remove(name),
-        };
+        set_entry(&mut self.devices.classes, name, delta.new.clone());
         let class = delta.new.as_ref().map(|view| view.class.clone());
         // A class also provides extended resources, for which pods may have been rejected.
         let events =
@@ -145,10 +135,7 @@ impl Model {
     pub fn resource_slice_changed(&mut self, delta: &Delta<ResourceSliceView>, now: u64) {
         self.queues.capacity = None;
         let name = &delta.latest().meta().name;
-        match &delta.new {
-            Some(view) => self.devices.slices.insert(name.clone(), view.clone()),
-            None => self.devices.slices.remove(name),
-        };
+        set_entry(&mut self.devices.slices, name, delta.new.clone());
         let slice = delta.new.as_ref().map(|view| self.effective_slice(view));
         let events = self.cluster.set_resource_slice(name, slice);
         let what = if delta.old.is_none() { "ResourceSliceAdd" } else { "ResourceSliceUpdate" };
@@ -159,10 +146,7 @@ impl Model {
     pub fn taint_rule_changed(&mut self, delta: &Delta<TaintRuleView>, now: u64) {
         let name = &delta.latest().meta().name;
         let rule = delta.new.as_ref().and_then(|view| view.rule.clone());
-        let before = match &rule {
-            Some(rule) => self.devices.taint_rules.insert(name.clone(), rule.clone()),
-            None => self.devices.taint_rules.remove(name),
-        };
+        let before = set_entry(&mut self.devices.taint_rules, name, rule.clone());
         if before == rule {
             return;
         }
@@ -201,7 +185,7 @@ impl Model {
     pub(super) fn claims_of(&self, binding: &PodBinding) -> Vec<(Arc<str>, Option<Arc<ResourceClaimView>>)> {
         let on = self.uses_devices(binding.profile);
         let mut claims: Vec<(Arc<str>, Option<Arc<ResourceClaimView>>)> = Vec::new();
-        for name in binding.view.template.claims.iter().filter(|_| on).filter_map(name_of) {
+        for name in binding.view.template.claims.iter().filter(|_| on).filter_map(claim_name) {
             if claims.iter().all(|(have, _)| have != name) {
                 let key = (binding.view.meta().namespace.clone(), name.clone());
                 claims.push((name.clone(), self.devices.claims.get(&key).cloned()));
@@ -318,7 +302,7 @@ impl Model {
             let has_failed = view.readiness.remaining("", timeout).is_err();
             (bound || has_failed) && view.reserved_for.iter().all(|one| *one.uid() == **uid)
         };
-        let names = template.claims.iter().filter_map(name_of);
+        let names = template.claims.iter().filter_map(claim_name);
         let found = names
             .filter_map(|name| self.devices.claims.get(&(template.namespace.clone(), name.clone())))
             .find(unused)

@@ -13,14 +13,9 @@ fn added<T: Keyed>(name: &str, mut object: Value) -> Delta<T> {
 /// A model of Kubernetes 1.`minor` in which only the gate `disabled` is off, with nodes by their number of CPUs.
 fn model(minor: u32, disabled: &str, nodes: &[(&str, &str)]) -> Model {
     let features = Features::new(minor, |gate| gate != disabled);
-    let mut model = Model::with_features(
-        features,
-        vec![ProfileSettings::default()],
-        1,
-        1,
-        QueueConfig::default(),
-        Metrics::new(""),
-    );
+    let config = crate::Config { workers: 1, seed: 1, ..crate::Config::default() };
+    let settings = crate::Settings { config, features, extensions: Default::default() };
+    let mut model = Model::configured(&settings, Metrics::new(""));
     for (name, cpu) in nodes {
         let status = json!({"allocatable": {"cpu": cpu, "memory": "8Gi", "pods": "9"}});
         model.node_changed(&added(name, json!({"status": status})), 0);

@@ -3,6 +3,7 @@
 use kelson_sched::{GroupId, PodId};
 use kelson_wire::kube::{Delta, Keyed};
 
+use crate::convert::set_entry;
 use crate::model::{Model, PodStage};
 use crate::pod_groups::Group;
 use crate::pod_groups::status::SCHEDULED;
@@ -38,11 +39,7 @@ impl Model {
 
     /// Applies an update of a Topology.
     pub fn topology_changed(&mut self, delta: &Delta<TopologyView>, now: u64) {
-        let name = &delta.latest().meta().name;
-        match &delta.new {
-            Some(view) => self.pod_groups.topologies.insert(name.clone(), view.clone()),
-            None => self.pod_groups.topologies.remove(name),
-        };
+        set_entry(&mut self.pod_groups.topologies, &delta.latest().meta().name, delta.new.clone());
         let entries: Vec<PodId> = self.pod_groups.iter().map(|(entry, _)| entry).collect();
         entries.into_iter().for_each(|entry| self.queue_group(entry, now));
     }

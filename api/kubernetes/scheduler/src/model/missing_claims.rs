@@ -1,7 +1,7 @@
 //! Pods that arrive before their ResourceClaims. The two come from different watches, and a claim from a template is
 //! created after its pod.
 
-use kelson_sched::{PodId, PodResourceClaim};
+use kelson_sched::PodId;
 
 use crate::devices::Key;
 use crate::model::Model;
@@ -14,14 +14,9 @@ impl Model {
     pub(super) fn defer_for_claims(&mut self, id: PodId, now: u64) -> bool {
         let Some(tracked) = self.pods.get(&id) else { return false };
         let template = &tracked.view.template;
-        let is_missing = |claim: &PodResourceClaim| match claim {
-            PodResourceClaim::Named(claim) | PodResourceClaim::Generated { claim, .. } => {
-                !self.devices.claims.contains_key(&(template.namespace.clone(), claim.clone()))
-            }
-            PodResourceClaim::Awaited { .. } => true,
-        };
         let until = tracked.since.unwrap_or(0) + GRACE;
-        let is_deferred = self.features.dynamic_resources && now < until && template.claims.iter().any(is_missing);
+        let is_deferred =
+            self.features.dynamic_resources && now < until && self.claims_in(template).any(|one| one.is_none());
         if is_deferred {
             self.queue.defer(id, until);
         }

@@ -136,20 +136,11 @@ impl Model {
         waits: QueueConfig,
         metrics: Arc<Metrics>,
     ) -> Model {
-        Model::with_features(Features::default(), profiles, workers, seed, waits, metrics)
-    }
-
-    /// Creates an empty state.
-    pub fn with_features(
-        features: Features,
-        profiles: Vec<ProfileSettings>,
-        workers: usize,
-        seed: u64,
-        waits: QueueConfig,
-        metrics: Arc<Metrics>,
-    ) -> Model {
         let config = Config { profiles, workers, seed, waits, ..Config::default() };
-        Model::configured(&Settings { config, features, extensions: Extensions::default() }, metrics)
+        Model::configured(
+            &Settings { config, features: Features::default(), extensions: Extensions::default() },
+            metrics,
+        )
     }
 
     /// Creates an empty state with all settings.
@@ -589,12 +580,8 @@ impl Model {
                 if view.node_name.is_empty() && !view.ended {
                     self.unreserve(id, now);
                     if stage == Some(PodStage::Assumed) {
-                        self.report(
-                            id,
-                            SCHEDULER_ERROR,
-                            &"the binding was accepted, but the pod has no node".into(),
-                            None,
-                        );
+                        let message = "the binding was accepted, but the pod has no node".into();
+                        self.report(id, SCHEDULER_ERROR, &message, None);
                     }
                 }
                 self.update_pod(&Arc::new(*view), now);
@@ -662,25 +649,17 @@ impl Model {
         let [active, backoff, unschedulable] = self.queue.depths();
         let unschedulable = unschedulable + self.queues.core.waiting_pods();
         let active = active + self.lanes.len();
-        let nodes = self.cluster.nodes();
-        let pods = self.cluster.pods();
         let gated = self.gated.len();
         let assumed = self.unconfirmed.len();
-        Sizes { active, backoff, unschedulable, gated, nodes, pods, assumed }
+        Sizes { active, backoff, unschedulable, gated, nodes: self.cluster.nodes(), pods: self.cluster.pods(), assumed }
     }
 
     /// Returns the time of the next scheduled action.
     pub fn next_wake(&self) -> Option<u64> {
         let confirm = self.unconfirmed.front().map(|(by, _)| *by);
         let volumes = self.volume_binder.next_deadline();
-        self.queue
-            .next_wake()
-            .into_iter()
-            .chain(confirm)
-            .chain(volumes)
-            .chain(self.queues.next_wake())
-            .chain(self.device_waits.next_check())
-            .min()
+        let times = [self.queue.next_wake(), confirm, volumes, self.queues.next_wake(), self.device_waits.next_check()];
+        times.into_iter().flatten().min()
     }
 }
 

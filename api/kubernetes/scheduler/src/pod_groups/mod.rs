@@ -15,6 +15,7 @@ use std::sync::Arc;
 use kelson_sched::PodId;
 use rustc_hash::FxHashMap;
 
+use crate::convert::set_entry;
 use crate::pod_groups::settings::GroupSettings;
 use crate::pod_groups::status::ConditionQueue;
 use crate::pod_groups::view::{GroupApi, GroupKey, PodGroupView, TopologyView};
@@ -113,10 +114,7 @@ impl PodGroups {
 
     /// Sets or removes a PodGroup. Returns the queue entry of the group if it has pods.
     pub fn set_object(&mut self, key: &GroupKey, object: Option<Arc<PodGroupView>>) -> Option<PodId> {
-        match &object {
-            Some(object) => self.objects.insert(key.clone(), object.clone()),
-            None => self.objects.remove(key),
-        };
+        set_entry(&mut self.objects, key, object.clone());
         let entry = *self.by_key.get(key)?;
         self.groups.get_mut(&entry)?.object = object;
         Some(entry)

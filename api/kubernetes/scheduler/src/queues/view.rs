@@ -53,11 +53,8 @@ impl JobTerms {
 
     /// Returns `None` for a pod that says nothing.
     pub fn of_pod(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>) -> Option<Arc<JobTerms>> {
-        let mut terms = JobTerms::of_labels(meta, spec.active_deadline_seconds).or(&JobTerms::new([
-            None,
-            Some(&spec.priority_class_name),
-            None,
-        ]));
+        let of_spec = JobTerms::new([None, Some(&spec.priority_class_name), None]);
+        let mut terms = JobTerms::of_labels(meta, spec.active_deadline_seconds).or(&of_spec);
         terms.shares_gpu = !meta.annotations.gpu_fraction.is_empty() || !meta.annotations.gpu_memory.is_empty();
         (terms != JobTerms::default()).then(|| Arc::new(terms))
     }

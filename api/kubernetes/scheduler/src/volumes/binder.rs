@@ -7,11 +7,10 @@ use kelson_sched::PodId;
 use rustc_hash::FxHashMap;
 
 use crate::binding::BindingCycle;
+use crate::convert::set_entry;
+use crate::devices::Key;
 use crate::volumes::prebind::WrittenVolumes;
 use crate::volumes::view::{ClaimView, VolumeView};
-
-/// Namespace and name of a claim.
-pub type Key = (Arc<str>, Arc<str>);
 
 /// A pod that waits until its claims are bound.
 #[derive(Debug)]
@@ -36,30 +35,21 @@ pub struct VolumeBinder {
 }
 
 fn remove<K: std::hash::Hash + Eq>(map: &mut FxHashMap<K, BTreeSet<PodId>>, key: &K, id: PodId) {
-    if let Some(ids) = map.get_mut(key) {
-        ids.remove(&id);
-        if ids.is_empty() {
-            map.remove(key);
-        }
+    if map.get_mut(key).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {
+        map.remove(key);
     }
 }
 
 impl VolumeBinder {
     /// Sets or removes a claim.
     pub fn set_claim(&mut self, key: &Key, view: Option<Arc<ClaimView>>) {
-        match view {
-            Some(view) => self.claims.insert(key.clone(), view),
-            None => self.claims.remove(key),
-        };
+        set_entry(&mut self.claims, key, view);
         self.check_claim(key);
     }
 
     /// Sets or removes a volume.
     pub fn set_volume(&mut self, name: &Arc<str>, view: Option<Arc<VolumeView>>) {
-        match view {
-            Some(view) => self.volumes.insert(name.clone(), view),
-            None => self.volumes.remove(name),
-        };
+        set_entry(&mut self.volumes, name, view);
         self.to_check.extend(self.by_volume.get(name).into_iter().flatten());
     }
 

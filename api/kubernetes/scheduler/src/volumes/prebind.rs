@@ -9,10 +9,9 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::binding::PodBinding;
+use crate::devices::Key;
 use crate::retry::retry;
-use crate::volumes::binder::Key;
-use crate::volumes::view::{BOUND_BY_CONTROLLER, SELECTED_NODE};
-use crate::volumes::view::{ClaimView, VolumeView};
+use crate::volumes::view::{BOUND_BY_CONTROLLER, ClaimView, SELECTED_NODE, VolumeView};
 
 /// Maximum number of attempts per write. After the last one the pod is scheduled again.
 const ATTEMPTS: u32 = 5;

@@ -8,6 +8,7 @@ use kelson_sched::{FilterSet, Pod, PodId, PodResourceClaim, PodTemplate, Resourc
 use kelson_wire::kube::Keyed;
 
 use crate::binding::BatchResult;
+use crate::devices::view::claim_name;
 use crate::model::{Model, PodStage, SCHEDULER_ERROR};
 use crate::pod_groups::Group;
 use crate::queues::messages::SHARED_GPU;
@@ -175,9 +176,8 @@ impl Model {
         let current = self.job_spec(job).filter(|_| !is_kept).map(|spec| (job, spec));
         let Some((job, spec)) = current.or(kept) else {
             self.queues.core.remove_pod(id);
-            return self
-                .queues
-                .set_outsider(id, Some((self.cluster.node_name(node).clone(), self.queue_request(&view))));
+            let placed = (self.cluster.node_name(node).clone(), self.queue_request(&view));
+            return self.queues.set_outsider(id, Some(placed));
         };
         let class = self.cluster.class_of_pod(id, tracked.profile_template.as_ref().unwrap_or(&view.template));
         let stage = if is_leaving { Stage::Terminating(node) } else { Stage::Running(node) };
@@ -212,13 +212,9 @@ impl Model {
     }
 
     /// Returns the claims of a pod. Those that do not exist yet are `None`.
-    fn claims_in(&self, template: &PodTemplate) -> impl Iterator<Item = Option<&ResourceClaim>> {
-        template.claims.iter().map(|used| match used {
-            PodResourceClaim::Named(claim) | PodResourceClaim::Generated { claim, .. } => {
-                Some(&self.devices.claims.get(&(template.namespace.clone(), claim.clone()))?.claim)
-            }
-            PodResourceClaim::Awaited { .. } => None,
-        })
+    pub(in crate::model) fn claims_in(&self, template: &PodTemplate) -> impl Iterator<Item = Option<&ResourceClaim>> {
+        let key = |used: &PodResourceClaim| Some((template.namespace.clone(), claim_name(used)?.clone()));
+        template.claims.iter().map(move |used| Some(&self.devices.claims.get(&key(used)?)?.claim))
     }
 
     fn queue_request(&self, view: &PodView) -> Amounts {

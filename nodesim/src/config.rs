@@ -4,8 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use crate::Millis;
 use crate::error::Error;
-use crate::vm::size;
-use crate::vm::size::{DEFAULT_SIZE, VmSize};
+use crate::vm::size::{self, DEFAULT_SIZE, VmSize};
 
 /// Maximum number of nodes per process.
 pub const MAX_NODES: usize = 1 << 20;

@@ -1,7 +1,5 @@
 //! Deterministic pseudo-random values, computed from a seed and a name.
 
-use std::fmt::Write;
-
 /// Returns a hash of a seed and a text: FNV-1a with the finalizer of splitmix64.
 pub(crate) fn mix(seed: u64, text: &str) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325 ^ seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -17,13 +15,10 @@ fn finish(mut hash: u64) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// Appends 64 hexadecimal digits, which is the format of a SHA-256 digest.
-pub(crate) fn hex64(seed: u64, out: &mut String) {
-    for word in 0..4u64 {
-        let part = finish(seed ^ word.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        // Writing to a string cannot fail.
-        let _ = write!(out, "{part:016x}");
-    }
+/// Returns 64 hexadecimal digits, which is the format of a SHA-256 digest.
+pub(crate) fn hex64(seed: u64) -> String {
+    let words = [0, 1, 2, 3].map(|word: u64| finish(seed ^ word.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+    format!("{:016x}{:016x}{:016x}{:016x}", words[0], words[1], words[2], words[3])
 }
 
 /// Returns a number in `low..=high` with uniform distribution.
@@ -40,8 +35,7 @@ mod tests {
         assert_eq!(mix(1, "nginx"), mix(1, "nginx"));
         assert_ne!(mix(1, "nginx"), mix(2, "nginx"));
         assert_ne!(mix(1, "nginx"), mix(1, "nginy"));
-        let mut text = String::new();
-        hex64(7, &mut text);
+        let text = hex64(7);
         assert_eq!(text.len(), 64);
         assert!((50..=300).contains(&between(mix(3, "x"), 50, 300)));
         assert_eq!(between(9, 5, 5), 5);

@@ -58,8 +58,9 @@ impl SourceKind {
     }
 }
 
-/// Object that pods refer to, reduced to what they use.
+/// Object that pods refer to, reduced to what they use. Only tests print it, as its content can be secret.
 #[derive(Clone, PartialEq, Eq)]
+#[cfg_attr(test, derive(Debug))]
 pub(crate) enum Source {
     /// Content of a ConfigMap or Secret by key.
     Data(BTreeMap<Box<str>, Box<[u8]>>),
@@ -73,20 +74,6 @@ pub(crate) enum Source {
     TrustBundle { signer: Box<str>, labels: StringMap, pem: Box<str> },
     /// Why the driver has no content for an inline volume.
     Failure(Box<str>),
-}
-
-impl std::fmt::Debug for Source {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            // The content can be secret.
-            Source::Data(data) => formatter.debug_set().entries(data.keys()).finish(),
-            Source::Claim(volume) => formatter.debug_tuple("Claim").field(volume).finish(),
-            Source::Volume(volume) => formatter.debug_tuple("Volume").field(volume).finish(),
-            Source::TrustBundle { signer, .. } => formatter.debug_tuple("TrustBundle").field(signer).finish(),
-            Source::Failure(reason) => formatter.debug_tuple("Failure").field(reason).finish(),
-            Source::Driver { attach } => formatter.debug_struct("Driver").field("attach", attach).finish(),
-        }
-    }
 }
 
 impl Source {
@@ -109,7 +96,6 @@ pub(crate) enum SourceError {
 }
 
 /// Result of looking up an object.
-#[derive(Clone, Debug)]
 pub(crate) enum Found {
     Present(Arc<Source>),
     Missing,
@@ -125,7 +111,7 @@ enum WatchState {
     Synced,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Table {
     objects: FxHashMap<(SourceKind, Arc<str>), Arc<Source>>,
     /// Of the watched resources, and of [`SourceKind::Inline`].
@@ -133,7 +119,7 @@ struct Table {
 }
 
 /// Objects by kind and `namespace/name`. Programs of containers read from it while they run.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct SourceTable(RwLock<Table>);
 
 impl SourceTable {
@@ -156,7 +142,7 @@ impl SourceTable {
 }
 
 /// Table of objects, and the pods that wait for them.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(crate) struct Sources {
     pub table: Arc<SourceTable>,
     pub inline: InlineVolumes,

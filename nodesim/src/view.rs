@@ -208,6 +208,14 @@ view! {
     AttachedVolume { name: String, }
 }
 
+impl NodeStatus {
+    /// Whether the condition of this type is `True`, or `False` if `holds` is not set.
+    pub fn has_condition(&self, kind: &str, holds: bool) -> bool {
+        let wanted = if holds { "True" } else { "False" };
+        self.conditions.iter().any(|condition| condition.r#type == kind && condition.status == wanted)
+    }
+}
+
 /// Object on its way from a watch to the state machine. The content can be taken once, and the reflector's cache keeps
 /// only the name and versions, so that objects are not stored twice.
 pub(crate) struct TakeOnce<T> {
@@ -250,7 +258,6 @@ impl<T: Keyed> Keyed for TakeOnce<T> {
 
 /// Answer to a write.
 #[json_view]
-#[derive(Debug)]
 pub struct Written {
     pub metadata: WrittenMeta,
     pub status: WrittenStatus,
@@ -258,7 +265,6 @@ pub struct Written {
 
 /// Metadata of the answer.
 #[json_view]
-#[derive(Debug)]
 pub struct WrittenMeta {
     pub uid: Arc<str>,
     pub resource_version: Arc<str>,
@@ -266,7 +272,6 @@ pub struct WrittenMeta {
 
 /// Status in the answer. It shows whether the API server kept the status of a new object.
 #[json_view]
-#[derive(Debug)]
 pub struct WrittenStatus {
     pub conditions: Vec<serde::de::IgnoredAny>,
 }

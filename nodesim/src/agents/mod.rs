@@ -14,7 +14,7 @@ mod sources;
 mod vms;
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
@@ -28,9 +28,9 @@ use crate::config::{Config, Timings};
 use crate::digest::{between, mix};
 use crate::node::health;
 use crate::node::lease::next_renewal;
-use crate::node::{ClusterSettings, Images, Mode, Node, network, zone};
+use crate::node::{ClusterSettings, Images, Mode, Node, network};
 use crate::plan::Plans;
-use crate::pod::events::{EventQueue, PodEvent};
+use crate::pod::events::EventQueue;
 use crate::pod::{Pod, StepContext};
 use crate::simulation::SimulationSettings;
 use crate::sources::Sources;
@@ -104,14 +104,15 @@ pub(crate) struct Counts {
 }
 
 /// State that the steps of all pods share.
+#[derive(Default)]
 pub(crate) struct PodRuntime {
     pub timings: Timings,
     /// Durations on slow nodes.
     slow_timings: Timings,
     pub seed: u64,
     images: Images,
-    events: EventQueue,
-    sources: Sources,
+    pub events: EventQueue,
+    pub sources: Sources,
     pub simulation: SimulationSettings,
 }
 
@@ -131,6 +132,7 @@ impl PodRuntime {
 }
 
 /// All VMs with their agents and pods.
+#[derive(Default)]
 pub(crate) struct Agents {
     pub runtime: PodRuntime,
     pub settings: ClusterSettings,
@@ -164,10 +166,8 @@ impl Agents {
                 timings: config.timings.clone(),
                 slow_timings: health::slow(&config.timings),
                 seed: config.seed,
-                images: Images::default(),
                 events: EventQueue::new(config.events_per_second, now),
-                sources: Sources::default(),
-                simulation: SimulationSettings::default(),
+                ..PodRuntime::default()
             },
             settings: ClusterSettings {
                 region: config.region.as_str().into(),
@@ -177,27 +177,15 @@ impl Agents {
                 pod_network: config.pod_network,
             },
             default_class: NodeClass { max_pods: config.max_pods, ..NodeClass::default() },
-            features: DeclaredFeatures::default(),
-            allowed_sysctls: FxHashMap::default(),
             capacity: config.nodes,
-            nodes: Slab::new(),
-            names: FxHashMap::default(),
-            pods: Slab::new(),
-            keys: FxHashMap::default(),
-            deferred_updates: FxHashMap::default(),
-            plans: Plans::default(),
-            pod_networks: network::PodNetworks::default(),
-            queue: Queue::default(),
-            timers: BinaryHeap::new(),
-            heartbeats: BinaryHeap::new(),
-            started: false,
-            counts: Counts::default(),
+            ..Agents::default()
         };
         let class = agents.class_of(&config.pool);
-        let zones: Vec<Arc<str>> = (0..config.zones.len().max(1)).map(|index| zone(config, index).into()).collect();
+        let zones: Vec<Arc<str>> = config.zones.iter().map(|zone| zone.as_str().into()).collect();
         for index in 0..config.nodes {
             let size = sizes[index % sizes.len()];
-            agents.add(&config.node_name(index), size, class.clone(), zones[index % zones.len()].clone(), now);
+            let zone = index.checked_rem(zones.len()).map_or_else(Arc::default, |at| zones[at].clone());
+            agents.add(&config.node_name(index), size, class.clone(), zone, now);
         }
         agents
     }
@@ -319,28 +307,13 @@ impl Agents {
         }
     }
 
-    /// Returns the events to send.
-    pub fn take_events(&mut self) -> VecDeque<PodEvent> {
-        self.runtime.events.take()
-    }
-
-    /// Number of events that were dropped because of the rate limit.
-    pub fn dropped_events(&self) -> u64 {
-        self.runtime.events.dropped
-    }
-
-    /// Returns the number of VMs, of registered nodes and of ready nodes.
-    pub fn node_counts(&self) -> (usize, usize, usize) {
-        (self.names.len(), self.counts.registered, self.counts.ready)
-    }
-
     /// Returns all pods with their nodes.
     pub fn pods(&self) -> impl Iterator<Item = (&Pod, &Node)> {
-        self.pods.iter().filter_map(|(_, pod)| Some((&**pod, self.nodes.at(pod.node)?)))
+        self.pods.iter().filter_map(|(_, pod)| Some((&**pod, self.nodes.get(pod.node)?)))
     }
 
     fn pods_on(&self, node: Slot) -> Vec<Slot> {
-        self.pods.iter().filter(|(_, pod)| pod.node == node.index).map(|(slot, _)| slot).collect()
+        self.pods.iter().filter(|(_, pod)| pod.node == node).map(|(slot, _)| slot).collect()
     }
 
     /// Returns all nodes.
@@ -351,6 +324,6 @@ impl Agents {
     /// Returns a pod and its node.
     pub fn find(&self, namespace: &str, name: &str) -> Option<(&Pod, &Node)> {
         let pod = self.pods.get(*self.keys.get(format!("{namespace}/{name}").as_str())?)?;
-        Some((pod, self.nodes.at(pod.node)?))
+        Some((pod, self.nodes.get(pod.node)?))
     }
 }

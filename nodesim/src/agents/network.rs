@@ -92,8 +92,7 @@ impl Agents {
     }
 
     /// Makes a node ready, and starts the pods that wait for its network. The plugin's files outlast its pod.
-    pub(super) fn install_network_plugin(&mut self, name: &str, now: Millis) {
-        let Some(&slot) = self.names.get(name) else { return };
+    pub(super) fn install_network_plugin(&mut self, slot: Slot, now: Millis) {
         let Some(node) = self.nodes.get_mut(slot).filter(|node| !node.has_network()) else { return };
         node.plugin_installed = Some(now);
         node.stale = true;

@@ -8,7 +8,6 @@ use crate::agents::queue::Slot;
 use crate::node::Mode;
 use crate::node::health::{Chaos, EVICTION_INTERVAL, MEMORY_THRESHOLD, REBOOT_TIME};
 use crate::pod::Pod;
-use crate::pod::events::EventObject;
 
 /// Resource that is scarce on a node.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -55,13 +54,11 @@ impl Agents {
             return;
         }
         let change = used - std::mem::replace(&mut pod.memory_used, used);
-        let Some(node) = self.nodes.at_mut(pod.node) else { return };
+        let Some(node) = self.nodes.get_mut(pod.node) else { return };
         node.health.memory_used += change;
         if node.health.memory_used > node.allocatable().memory && !node.health.is_checked {
-            let name = node.name.clone();
-            if let Some(&slot) = self.names.get(&name) {
-                self.check_later(slot, now + 1);
-            }
+            let slot = pod.node;
+            self.check_later(slot, now + 1);
         }
     }
 
@@ -82,7 +79,7 @@ impl Agents {
         }
         let available = node.allocatable().memory + MEMORY_THRESHOLD - node.health.memory_used;
         let no_memory = available < MEMORY_THRESHOLD;
-        let is_full = node.health.is_full();
+        let is_full = node.health.chaos == Chaos::Full;
         let changed = [node.health.memory.observe(no_memory, now), node.health.disk.observe(is_full, now)];
         let is_under_pressure = node.health.memory.is_reported() || node.health.disk.is_reported();
         if changed.contains(&true) {
@@ -102,7 +99,7 @@ impl Agents {
 
     /// Removes the images that no pod of a node uses.
     fn collect_images(&mut self, node: Slot) {
-        let on_node = self.pods.iter().filter(|(_, pod)| pod.node == node.index && pod.holds_resources);
+        let on_node = self.pods.iter().filter(|(_, pod)| pod.node == node && pod.holds_resources);
         let containers = on_node.flat_map(|(_, pod)| pod.plan.containers.iter());
         let used = containers.map(|container| self.runtime.images.id(&container.image)).collect();
         if let Some(node) = self.nodes.get_mut(node) {
@@ -112,13 +109,11 @@ impl Agents {
 
     fn evict(&mut self, node: Slot, scarce: Scarce, available: i64, now: Millis) {
         let on_node =
-            self.pods.iter().filter(|(_, pod)| pod.node == node.index && !pod.is_finished() && pod.stopping.is_none());
+            self.pods.iter().filter(|(_, pod)| pod.node == node && !pod.is_finished() && pod.stopping.is_none());
         let Some((slot, _)) = on_node.min_by_key(|(_, pod)| rank(pod)) else { return };
         let Some(pod) = self.pods.get_mut(slot) else { return };
         let Some(own) = self.nodes.get_mut(node) else { return };
         let message = eviction_message(pod, scarce, available);
-        let about = EventObject { key: &pod.key, uid: &pod.uid, container: "", node: &own.name };
-        self.runtime.events.warning(now, about, "Evicted", || message.clone());
         pod.evict(message, &mut self.runtime.context(now, own));
         self.sync_pod(slot, now);
     }

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use super::{Agents, RETRY, Timer};
 use crate::Millis;
 use crate::agents::queue::Slot;
+use crate::node::Mode;
 use crate::node::health::{CHAOS, Chaos};
 use crate::node::lease::Lease;
-use crate::node::{Mode, has_readiness, is_ready};
 use crate::view;
 
 /// Failed reports in a row after which a node no longer counts as starting.
@@ -24,15 +24,15 @@ impl Agents {
     /// Applies an update of a Node.
     pub fn node_updated(&mut self, now: Millis, node: view::Node) {
         self.note_pod_network(&node.metadata.name, &node.spec.pod_cidr);
-        if !self.started && is_ready(&node.status) {
-            // The node had its network in an earlier process.
-            self.install_network_plugin(&node.metadata.name, now);
-        }
         let Some(&slot) = self.names.get(&node.metadata.name) else { return };
+        if !self.started && node.status.has_condition("Ready", true) {
+            // The node had its network in an earlier process.
+            self.install_network_plugin(slot, now);
+        }
         let Some(own) = self.nodes.get_mut(slot) else { return };
         // Updates during the registration were caused by the agent itself.
         let is_new = own.uid != node.metadata.uid && !own.in_flight;
-        let is_reported = has_readiness(&node.status, if own.has_network() { "True" } else { "False" });
+        let is_reported = node.status.has_condition("Ready", own.has_network());
         let chaos = Chaos::of(node.metadata.annotations.get(CHAOS).map(String::as_str));
         let attached = node.status.volumes_attached.iter().map(|volume| volume.name.as_str().into()).collect();
         self.with_node_counts(slot, |agents| {

@@ -10,10 +10,8 @@ use super::{Agents, Timer};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
 use crate::node::Mode;
-use crate::plan::{ANNOTATION, Plan, Plans, milliseconds};
+use crate::plan::{ANNOTATION, Plan, Plans, RestartPolicy, milliseconds};
 use crate::pod::admission;
-use crate::pod::events::EventObject;
-use crate::pod::status;
 use crate::pod::{Phase, Pod, StepContext};
 use crate::pod_update::{PodContent, PodUpdate};
 use crate::sources::SourceKind;
@@ -81,7 +79,7 @@ impl Agents {
             return;
         };
         let Some(pod) = self.pods.get(slot).filter(|pod| uid.is_empty() || *pod.uid == *uid) else { return };
-        if self.nodes.at(pod.node).is_none_or(|node| node.mode == Mode::Up) {
+        if self.nodes.get(pod.node).is_none_or(|node| node.mode == Mode::Up) {
             self.drop_pod(slot);
         } else {
             self.deferred_updates.insert(key.into(), None);
@@ -91,11 +89,9 @@ impl Agents {
     /// Adds a pod that is new, or was started by an earlier process.
     fn admit_pod(&mut self, node_slot: Slot, key: Arc<str>, now: Millis, object: &view::Pod) {
         let plan = self.plans.intern(Plan::of(object, &self.runtime.timings));
-        let mut pod = Pod::new(key.clone(), object.metadata.uid.clone(), node_slot.index, plan.clone(), now);
+        let mut pod = Pod::new(key.clone(), object.metadata.uid.clone(), node_slot, plan.clone(), now);
         pod.generation = object.metadata.generation.unwrap_or(0);
-        pod.needs_final_status = status::needs_final_status(plan.restart, !object.metadata.finalizers.is_empty());
         pod.annotated = is_annotated(object);
-        pod.gates_met = gates_met(&plan, object);
         let Some(node) = self.nodes.get_mut(node_slot) else { return };
         // The plan has the durations of other nodes.
         pod.digest = object.digest.filter(|_| !node.health.is_slow());
@@ -106,12 +102,10 @@ impl Agents {
             let sysctls = self.allowed_sysctls.get(&node.class.pool).map_or(&[][..], Vec::as_slice);
             if let Some(failure) = admission::check(object, &plan, node, sysctls, &self.settings) {
                 *self.counts.rejections.entry(failure.reason.clone()).or_default() += 1;
-                let reason = failure.reason.clone();
-                let message = failure.message.clone();
-                pod.reject(&failure.reason, failure.message, now);
-                tracing::warn!(pod = %key, node = %node.name, reason, "pod refused");
-                let about = EventObject { key: &key, uid: &pod.uid, container: "", node: &node.name };
-                self.runtime.events.warning(now, about, event_reason(&reason), || message);
+                tracing::warn!(pod = %key, node = %node.name, reason = failure.reason, "pod refused");
+                let mut context = self.runtime.context(now, node);
+                pod.warn("", &mut context, event_reason(&failure.reason), || failure.message.clone());
+                pod.reject(failure, now);
             } else {
                 pod.dirty = Some(now);
                 pod.sandbox_at = now + self.runtime.timings.sandbox;
@@ -137,7 +131,7 @@ impl Agents {
 
     fn sync_known_pod(&mut self, slot: Slot, now: Millis, object: &view::Pod) {
         let Some(pod) = self.pods.get_mut(slot) else { return };
-        let Some(node) = self.nodes.at_mut(pod.node) else { return };
+        let Some(node) = self.nodes.get_mut(pod.node) else { return };
         let mut context = self.runtime.context(now, node);
         let is_planned = object.digest.is_some() && object.digest == pod.digest;
         pod.digest = object.digest;
@@ -155,14 +149,14 @@ impl Agents {
                 pod.dirty.get_or_insert(now);
             }
         }
-        pod.needs_final_status = status::needs_final_status(pod.plan.restart, !object.metadata.finalizers.is_empty());
+        pod.needs_final_status = !object.metadata.finalizers.is_empty() || pod.plan.restart != RestartPolicy::Always;
         self.sync_observed(slot, now, &object.metadata, object.status_digest);
     }
 
     /// Stops a pod if it is being deleted, compares its status, and advances it.
     fn sync_observed(&mut self, slot: Slot, now: Millis, meta: &ObjectMeta, status: StatusDigest) {
         let Some(pod) = self.pods.get_mut(slot) else { return };
-        let Some(node) = self.nodes.at_mut(pod.node) else { return };
+        let Some(node) = self.nodes.get_mut(pod.node) else { return };
         let mut context = self.runtime.context(now, node);
         if meta.is_terminating() {
             pod.deleting = true;
@@ -175,7 +169,7 @@ impl Agents {
     /// Advances a pod to the current time and sets its timer.
     pub(crate) fn sync_pod(&mut self, slot: Slot, now: Millis) {
         let Some(pod) = self.pods.get_mut(slot) else { return };
-        let Some(node) = self.nodes.at_mut(pod.node).filter(|node| node.mode != Mode::Crashed) else { return };
+        let Some(node) = self.nodes.get_mut(pod.node).filter(|node| node.mode != Mode::Crashed) else { return };
         let was_running = pod.phase == Phase::Running;
         let was_stale = node.stale;
         let mut context = self.runtime.context(now, node);
@@ -189,9 +183,9 @@ impl Agents {
             node.remove_pod(&pod.plan, pod.ip);
             node.unmount(&mut pod.attached);
         }
-        let updated_node = (node.stale && !was_stale).then(|| node.name.clone());
-        let networked_node =
-            (!node.has_network() && is_running && is_network_plugin(&pod.plan)).then(|| node.name.clone());
+        let node_slot = pod.node;
+        let has_changed_node = node.stale && !was_stale;
+        let installs_plugin = !node.has_network() && is_running && is_network_plugin(&pod.plan);
         let mut at = pod.next_change(now).min(pod.repair.due.unwrap_or(Millis::MAX));
         if node.mode == Mode::Up && !pod.queued && !pod.in_flight {
             let write = match pod.is_deletable() && !(pod.needs_final_status && pod.dirty.is_some()) {
@@ -214,11 +208,11 @@ impl Agents {
             self.timers.push(Reverse((at, Timer::Pod(slot))));
         }
         self.account_memory(slot, now);
-        if let Some(node) = updated_node.and_then(|name| self.names.get(&name).copied()) {
-            self.queue_node_update(node);
+        if has_changed_node {
+            self.queue_node_update(node_slot);
         }
-        if let Some(name) = networked_node {
-            self.install_network_plugin(&name, now);
+        if installs_plugin {
+            self.install_network_plugin(node_slot, now);
         }
     }
 
@@ -227,7 +221,7 @@ impl Agents {
         self.keys.remove(&pod.key);
         self.counts.pods_running -= usize::from(pod.phase == Phase::Running);
         if pod.holds_resources
-            && let Some(node) = self.nodes.at_mut(pod.node)
+            && let Some(node) = self.nodes.get_mut(pod.node)
         {
             node.remove_pod(&pod.plan, pod.ip);
             node.unmount(&mut pod.attached);

@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-/// Slot and generation of a pod. The generation distinguishes objects that use the same slot one after another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Slot and generation of an object. The generation distinguishes objects that use the same slot one after another.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Slot {
     pub index: u32,
     pub generation: u32,
@@ -20,39 +20,30 @@ pub(crate) enum Job {
 /// Queue of calls. The owner adds each object at most once per kind, which bounds the size.
 #[derive(Default)]
 pub(crate) struct Queue {
-    leases: VecDeque<Slot>,
-    nodes: VecDeque<Slot>,
-    pods: VecDeque<Slot>,
-    turn: u8,
+    kinds: [VecDeque<Job>; 3],
+    turn: usize,
 }
 
 impl Queue {
     pub fn push(&mut self, job: Job) {
-        match job {
-            Job::Lease(slot) => self.leases.push_back(slot),
-            Job::Node(slot) => self.nodes.push_back(slot),
-            Job::Pod(slot) => self.pods.push_back(slot),
-        }
+        let kind = match job {
+            Job::Lease(_) => 0,
+            Job::Node(_) => 1,
+            Job::Pod(_) => 2,
+        };
+        self.kinds[kind].push_back(job);
     }
 
     /// Returns the next call. Each kind waits for at most one call of each other kind.
     pub fn pop(&mut self) -> Option<Job> {
-        for _ in 0..3 {
-            self.turn = (self.turn + 1) % 3;
-            let job = match self.turn {
-                0 => self.leases.pop_front().map(Job::Lease),
-                1 => self.nodes.pop_front().map(Job::Node),
-                _ => self.pods.pop_front().map(Job::Pod),
-            };
-            if job.is_some() {
-                return job;
-            }
-        }
-        None
+        (0..self.kinds.len()).find_map(|_| {
+            self.turn = (self.turn + 1) % self.kinds.len();
+            self.kinds[self.turn].pop_front()
+        })
     }
 
     pub fn len(&self) -> usize {
-        self.leases.len() + self.nodes.len() + self.pods.len()
+        self.kinds.iter().map(VecDeque::len).sum()
     }
 }
 

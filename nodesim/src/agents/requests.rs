@@ -34,7 +34,7 @@ impl Agents {
     pub fn caller(&self, call: &Call) -> Option<Arc<str>> {
         let node = match call.job {
             Job::Node(slot) | Job::Lease(slot) => self.nodes.get(slot)?,
-            Job::Pod(slot) => self.nodes.at(self.pods.get(slot)?.node)?,
+            Job::Pod(slot) => self.nodes.get(self.pods.get(slot)?.node)?,
         };
         Some(node.name.clone())
     }
@@ -50,17 +50,16 @@ impl Agents {
         node.stale = false;
         let repair = node.begin_repair(now);
         let node = self.nodes.get(slot)?;
-        Some(if !node.exists {
-            Request::CreateNode(node.object(&self.settings, &self.runtime.images, now))
-        } else if let Some(repair) = repair {
-            let patch = repair.patch(node.status(&self.settings, &self.runtime.images, now));
-            Request::NodeStatus { name: node.name.clone(), patch }
-        } else if node.ready && now > node.booted + self.runtime.timings.heartbeat / 4 {
-            Request::NodeStatus { name: node.name.clone(), patch: node.heartbeat(&self.runtime.images, now) }
-        } else {
-            let status = node.status(&self.settings, &self.runtime.images, now);
-            Request::NodeStatus { name: node.name.clone(), patch: serde_json::json!({ "status": status }) }
-        })
+        let images = &self.runtime.images;
+        if !node.exists {
+            return Some(Request::CreateNode(node.object(&self.settings, images, now)));
+        }
+        let patch = match repair {
+            Some(repair) => repair.patch(node.status(&self.settings, images, now)),
+            None if node.ready && now > node.booted + self.runtime.timings.heartbeat / 4 => node.heartbeat(images, now),
+            None => serde_json::json!({"status": node.status(&self.settings, images, now)}),
+        };
+        Some(Request::NodeStatus { name: node.name.clone(), patch })
     }
 
     fn lease_request(&mut self, slot: Slot, now: Millis) -> Option<Request> {
@@ -86,7 +85,7 @@ impl Agents {
     fn pod_request(&mut self, slot: Slot) -> Option<Request> {
         let pod = self.pods.get_mut(slot)?;
         pod.queued = false;
-        self.nodes.at(pod.node).filter(|node| node.mode == Mode::Up)?;
+        self.nodes.get(pod.node).filter(|node| node.mode == Mode::Up)?;
         if pod.dirty.is_some() && (!pod.is_deletable() || pod.needs_final_status) {
             pod.dirty = None;
             let patch = status::patch(pod, &self.settings.address, &self.runtime.timings).ok()?;

@@ -49,7 +49,7 @@ impl Agents {
             return LocalStart::Waiting(pod.mount_error.as_deref().unwrap_or("its volumes are not mounted yet").into());
         }
 
-        let Some(node) = self.nodes.at(pod.node) else { return LocalStart::PodEnded };
+        let Some(node) = self.nodes.get(pod.node) else { return LocalStart::PodEnded };
         let environment = ProgramEnvironment::new(pod, index, now, node, &self.runtime.timings);
         if is_started {
             return LocalStart::Ready(Box::new(environment));

@@ -8,12 +8,13 @@ pub(crate) struct Slab<T> {
     free: Vec<u32>,
 }
 
-impl<T> Slab<T> {
-    /// Creates an empty slab.
-    pub fn new() -> Slab<T> {
+impl<T> Default for Slab<T> {
+    fn default() -> Slab<T> {
         Slab { items: Vec::new(), free: Vec::new() }
     }
+}
 
+impl<T> Slab<T> {
     /// Returns the slot of the next object.
     pub fn next(&self) -> Slot {
         let index = self.free.last().copied().unwrap_or(self.items.len() as u32);
@@ -27,15 +28,6 @@ impl<T> Slab<T> {
             None => self.items.push((0, Some(item))),
         }
         slot
-    }
-
-    /// Returns the object in a slot, regardless of its generation.
-    pub fn at(&self, index: u32) -> Option<&T> {
-        self.items.get(index as usize)?.1.as_ref()
-    }
-
-    pub fn at_mut(&mut self, index: u32) -> Option<&mut T> {
-        self.items.get_mut(index as usize)?.1.as_mut()
     }
 
     pub fn get(&self, slot: Slot) -> Option<&T> {
@@ -71,7 +63,7 @@ mod tests {
 
     #[test]
     fn a_reused_slot_has_a_new_generation() {
-        let mut slab = Slab::new();
+        let mut slab = Slab::default();
         let first = slab.insert('a');
         assert_eq!(slab.remove(first), Some('a'));
         let second = slab.insert('b');

@@ -27,7 +27,8 @@ impl Agents {
         }
         for slot in self.keys.values().copied().collect::<Vec<_>>() {
             let Some(pod) = self.pods.get_mut(slot) else { continue };
-            let Some(node) = self.nodes.at_mut(pod.node).filter(|node| pod.has_filtered_client(node)) else { continue };
+            let node = self.nodes.get_mut(pod.node);
+            let Some(node) = node.filter(|node| pod.has_filtered_client(node)) else { continue };
             pod.stop_clients(&mut self.runtime.context(now, node));
             self.sync_pod(slot, now);
         }
@@ -42,21 +43,6 @@ impl Agents {
         }
     }
 
-    /// Returns the resources whose watch has to be started.
-    pub fn take_requested_sources(&mut self) -> Vec<SourceKind> {
-        self.runtime.sources.take_requested()
-    }
-
-    /// Whether a watch has to be started.
-    pub fn requests_sources(&self) -> bool {
-        self.runtime.sources.is_requested()
-    }
-
-    /// Names the CSI driver whose inline volumes pods wait for.
-    pub fn set_inline_driver(&mut self, name: &str) {
-        self.runtime.sources.inline.driver = Some(name.into());
-    }
-
     /// Drops the inline volumes of pods that are gone, and returns up to `limit` that the driver is to be asked for.
     pub fn due_inline_volumes(&mut self, now: Millis, limit: usize) -> Vec<InlineVolume> {
         let is_used = |volume: &InlineVolume| {
@@ -67,11 +53,6 @@ impl Agents {
             self.runtime.sources.set(SourceKind::Inline, key.into(), None);
         }
         self.runtime.sources.inline.due(now, limit)
-    }
-
-    /// The time of the driver's next call that a pod may wait for.
-    pub fn next_inline_attempt(&self) -> Option<Millis> {
-        self.runtime.sources.inline.next_attempt()
     }
 
     /// Applies a result of the driver. A mounted volume keeps its files after a failure.

@@ -10,8 +10,7 @@ use crate::view;
 use crate::vm::class::{NodeClass, VmOptions};
 use crate::vm::features::{DeclaredFeatures, GateLookup};
 use crate::vm::provider::{ProviderError, Vm, VmRequest};
-use crate::vm::size;
-use crate::vm::size::VmSize;
+use crate::vm::size::{self, VmSize};
 
 impl Agents {
     /// Crashes, disconnects or resumes an agent.

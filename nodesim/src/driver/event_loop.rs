@@ -38,7 +38,8 @@ impl SimulatorState {
                 core.skips_heartbeats = stop_at > wake_at;
                 let wake_at = wake_at.min(stop_at);
                 self.sleeps_until.store(wake_at, Ordering::Relaxed);
-                (wake_at, stop_at, begin, core.agents.take_events(), core.agents.take_requested_sources())
+                let runtime = &mut core.agents.runtime;
+                (wake_at, stop_at, begin, runtime.events.take(), runtime.sources.take_requested())
             };
             for kind in sources {
                 self.source_watches.lock().spawn(source_watch::run(self.clone(), kind));
@@ -140,7 +141,7 @@ impl SimulatorState {
 
 /// The time at which an advance of the clock has to stop for the agents. Heartbeats are sent at other stops.
 fn next_stop(agents: &mut Agents, now: Millis) -> Millis {
-    let mount = agents.next_inline_attempt().map(|at| at.max(now + TIMER_RESOLUTION));
+    let mount = agents.runtime.sources.inline.next_attempt().map(|at| at.max(now + TIMER_RESOLUTION));
     agents.next_change().into_iter().chain(mount).min().unwrap_or(Millis::MAX)
 }
 

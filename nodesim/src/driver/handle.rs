@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::metrics;
 use super::shared::SimulatorState;
+use crate::agents::Counts;
 use crate::node::Mode;
 use crate::vm::class::{NodeClass, VmOptions};
 use crate::vm::provider::{Provider, ProviderError, Vm, VmRequest};
@@ -37,14 +38,9 @@ impl Handle {
     /// Returns the progress of the agents.
     pub fn progress(&self) -> Progress {
         let core = self.shared.core.lock();
-        let (nodes, registered, ready) = core.agents.node_counts();
-        Progress {
-            nodes,
-            registered,
-            ready,
-            pods_running: core.agents.counts.pods_running,
-            pods_refused: core.agents.counts.rejections.values().sum(),
-        }
+        let Counts { registered, ready, pods_running, ref rejections, .. } = core.agents.counts;
+        let pods_refused = rejections.values().sum();
+        Progress { nodes: core.agents.names.len(), registered, ready, pods_running, pods_refused }
     }
 
     /// Whether clients of the API reach the pods of an earlier process: these are adopted, with the objects that they

@@ -122,7 +122,7 @@ impl SimulatorState {
     fn is_early(&self, core: &LockedState) -> bool {
         let due = core.agents.next_deadline().unwrap_or(Millis::MAX);
         due.saturating_add(TIMER_RESOLUTION) < self.sleeps_until.load(Ordering::Relaxed)
-            || core.agents.requests_sources()
+            || core.agents.runtime.sources.is_requested()
             || (core.agents.backlog() > 0 && core.callers < self.concurrency)
             // The next stop of an advance may have changed.
             || clock::is_held()

@@ -90,7 +90,7 @@ impl Simulator {
     #[must_use]
     pub fn with_inline_driver(self, driver: impl InlineDriver) -> Simulator {
         let name = self.shared.inline_driver.get_or_init(|| Box::new(driver)).name();
-        self.shared.core.lock().agents.set_inline_driver(name);
+        self.shared.core.lock().agents.runtime.sources.inline.driver = Some(name.into());
         self
     }
 

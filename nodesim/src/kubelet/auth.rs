@@ -117,7 +117,7 @@ fn node_of(shared: &SimulatorState, uri: &Uri) -> String {
             let core = shared.core.lock();
             core.agents.find(namespace, pod).map(|(_, node)| node.name.to_string()).unwrap_or_default()
         }
-        ["pods"] | ["stats", "summary"] => node_parameter(uri.query().unwrap_or_default()).unwrap_or_default().into(),
+        ["pods"] | ["stats", "summary"] => node_parameter(uri).unwrap_or_default().into(),
         _ => String::new(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_objects::Object;
 use kelson_objects::meta::Status;
 use kelson_wire::spdy::{Stream, StreamReader};
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use super::logs::{FollowedRun, stream};
-use super::messages::{Body, ContainerPath, Refusal};
+use super::messages::{Answer, PodRequest, Refusal, query};
 use super::streams::{CREATION_TIMEOUT, Upgrade};
 use super::tokens::Tokens;
 use crate::driver::shared::SimulatorState;
@@ -27,8 +27,7 @@ use crate::shell::session::{
 };
 
 /// Protocols of remote commands, the preferred one first.
-pub(super) const PROTOCOLS: &[&str] =
-    &["v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
+const PROTOCOLS: &[&str] = &["v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
 /// Maximum size of the files of all containers in bytes.
 const MAX_FILES_SIZE: usize = 512 << 20;
 /// Maximum number of chunks that wait between a program and its client.
@@ -106,7 +105,7 @@ struct ExecOptions {
 }
 
 impl ExecOptions {
-    fn parse(query: &str) -> Result<ExecOptions, &'static str> {
+    fn parse(query: &str) -> Result<ExecOptions, Refusal> {
         let mut options = ExecOptions::default();
         for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
             match name {
@@ -124,7 +123,7 @@ impl ExecOptions {
         // A terminal has one output.
         options.stderr &= !options.tty;
         if !(options.stdin || options.stdout || options.stderr) {
-            return Err("you must specify at least 1 of stdin, stdout, stderr");
+            return Err((StatusCode::BAD_REQUEST, "you must specify at least 1 of stdin, stdout, stderr".into()));
         }
         Ok(options)
     }
@@ -136,9 +135,13 @@ impl ExecOptions {
     }
 }
 
+fn not_found(message: String) -> Refusal {
+    (StatusCode::NOT_FOUND, format!("unable to upgrade connection: {message}"))
+}
+
 /// Finds a running container. The error is the message for the client.
-fn find(shared: &SimulatorState, path: ContainerPath<'_>) -> Result<(RunningContainer, ContainerKey), String> {
-    let ContainerPath { namespace, pod: name, container } = path;
+fn find(shared: &SimulatorState, request: PodRequest<'_>) -> Result<(RunningContainer, ContainerKey), String> {
+    let PodRequest { namespace, pod: name, container, .. } = request;
     let core = shared.core.lock();
     let found = core.agents.find(namespace, name).filter(|(_, node)| node.mode == Mode::Up);
     let (pod, node) = found.ok_or_else(|| format!("pod {name}_{namespace} does not exist"))?;
@@ -150,17 +153,10 @@ fn find(shared: &SimulatorState, path: ContainerPath<'_>) -> Result<(RunningCont
 }
 
 /// Starts a command.
-pub(super) fn exec(
-    shared: &Arc<SimulatorState>,
-    files: &Arc<ContainerFiles>,
-    path: ContainerPath<'_>,
-    query: &str,
-    accept: impl FnOnce() -> Result<(Response<Body>, Upgrade), Refusal>,
-) -> Result<Response<Body>, Refusal> {
-    let options = ExecOptions::parse(query).map_err(|message| (StatusCode::BAD_REQUEST, message.to_string()))?;
-    let (mut running, key) = find(shared, path)
-        .map_err(|message| (StatusCode::NOT_FOUND, format!("unable to upgrade connection: {message}")))?;
-    let (response, upgrade) = accept()?;
+pub(super) fn exec(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, request: PodRequest<'_>) -> Answer {
+    let options = ExecOptions::parse(query(request.http.uri()))?;
+    let (mut running, key) = find(shared, request).map_err(not_found)?;
+    let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;
     let shared = shared.clone();
     let all = files.clone();
     tokio::spawn(async move {
@@ -318,16 +314,10 @@ fn read_input(
 }
 
 /// Shows the output of a container from now on.
-pub(super) fn attach(
-    shared: &Arc<SimulatorState>,
-    path: ContainerPath<'_>,
-    query: &str,
-    accept: impl FnOnce() -> Result<(Response<Body>, Upgrade), Refusal>,
-) -> Result<Response<Body>, Refusal> {
-    let options = ExecOptions::parse(query).map_err(|message| (StatusCode::BAD_REQUEST, message.to_string()))?;
-    let not_found = |message: String| (StatusCode::NOT_FOUND, format!("unable to upgrade connection: {message}"));
-    find(shared, path).map_err(not_found)?;
-    let ContainerPath { namespace, pod: name, container } = path;
+pub(super) fn attach(shared: &Arc<SimulatorState>, request: PodRequest<'_>) -> Answer {
+    let options = ExecOptions::parse(query(request.http.uri()))?;
+    find(shared, request).map_err(not_found)?;
+    let PodRequest { namespace, pod: name, container, .. } = request;
     let now = shared.clock.now();
     let follow = LogOptions::parse("follow=true&tailLines=0", now).map_err(not_found)?;
     let reader = {
@@ -336,8 +326,8 @@ pub(super) fn attach(
         let (pod, node) = found.ok_or_else(|| not_found(format!("pod {name}_{namespace} does not exist")))?;
         pod.log(container, false, node, &core.agents.runtime.timings)?
     };
-    let followed = FollowedRun::new(shared, path, &reader);
-    let (response, upgrade) = accept()?;
+    let followed = FollowedRun::new(shared, request, &reader);
+    let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;
     tokio::spawn(async move {
         let Some(client) = ExecClient::open(upgrade, &options).await else { return };
         let output = client.streams.output.clone();

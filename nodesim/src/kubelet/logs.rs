@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use kelson_wire::kube::ObjectKey;
 
-use super::messages::{Body, ContainerPath, Refusal};
+use super::messages::{Answer, PodRequest, Refusal, query};
 use crate::Millis;
 use crate::config::Timings;
 use crate::driver::shared::SimulatorState;
@@ -26,14 +26,10 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(500);
 /// Size of log chunks in bytes.
 const CHUNK_BYTES: usize = 16 << 10;
 
-pub(super) fn logs(
-    shared: &Arc<SimulatorState>,
-    path: ContainerPath<'_>,
-    query: &str,
-) -> Result<Response<Body>, Refusal> {
-    let ContainerPath { namespace, pod: name, container } = path;
+pub(super) fn logs(shared: &Arc<SimulatorState>, request: PodRequest<'_>) -> Answer {
+    let PodRequest { http, namespace, pod: name, container } = request;
     let now = shared.clock.now();
-    let options = LogOptions::parse(query, now).map_err(|message| (StatusCode::BAD_REQUEST, message))?;
+    let options = LogOptions::parse(query(http.uri()), now).map_err(|message| (StatusCode::BAD_REQUEST, message))?;
     let reader = {
         let core = shared.core.lock();
         let found = core.agents.find(namespace, name).filter(|(_, node)| node.mode == Mode::Up);
@@ -41,9 +37,9 @@ pub(super) fn logs(
             .ok_or_else(|| (StatusCode::NOT_FOUND, format!("pod \"{name}\" not found in namespace \"{namespace}\"")))?;
         pod.log(container, options.previous, node, &core.agents.runtime.timings)?
     };
-    let followed = options.follow.then(|| FollowedRun::new(shared, path, &reader));
+    let followed = options.follow.then(|| FollowedRun::new(shared, request, &reader));
     let stream = stream(Tail::new(reader, options), followed, shared.clock.now());
-    let mut response = Response::new(StreamBody::new(stream).boxed_unsync());
+    let mut response = Response::new(StreamBody::new(stream).map_err(|never| match never {}).boxed_unsync());
     response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static("text/plain"));
     Ok(response)
 }
@@ -57,9 +53,9 @@ pub(super) struct FollowedRun {
 }
 
 impl FollowedRun {
-    pub fn new(shared: &Arc<SimulatorState>, path: ContainerPath<'_>, reader: &LogReader) -> FollowedRun {
-        let key = format!("{}/{}", path.namespace, path.pod);
-        FollowedRun { shared: shared.clone(), key, container: path.container.into(), started: reader.started() }
+    pub fn new(shared: &Arc<SimulatorState>, request: PodRequest<'_>, reader: &LogReader) -> FollowedRun {
+        let key = format!("{}/{}", request.namespace, request.pod);
+        FollowedRun { shared: shared.clone(), key, container: request.container.into(), started: reader.started() }
     }
 
     /// Returns the end of the followed run. `None` while it is running.

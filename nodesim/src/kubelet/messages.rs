@@ -1,26 +1,26 @@
 //! Parts of requests and responses that all routes use.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, Uri, header};
-use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
+use kelson_wire::kube::Body;
 
-pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
 /// Status and text of a refused request.
 pub(super) type Refusal = (StatusCode, String);
+/// The result of a route.
+pub(super) type Answer = Result<Response<Body>, Refusal>;
 
-/// The container that the path of a request names.
+/// A request, and the container that its path names. That is empty in a request about a whole pod.
 #[derive(Clone, Copy)]
-pub(super) struct ContainerPath<'a> {
+pub(super) struct PodRequest<'a> {
+    pub http: &'a Request<()>,
     pub namespace: &'a str,
     pub pod: &'a str,
     pub container: &'a str,
 }
 
 pub(super) fn text(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
-    let mut response = Response::new(Full::new(body.into()).boxed_unsync());
+    let mut response = Response::new(Full::new(body.into()).map_err(|never| match never {}).boxed_unsync());
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     response
@@ -35,9 +35,13 @@ pub(super) fn segments(uri: &Uri) -> Vec<&str> {
     uri.path().split('/').skip(1).collect()
 }
 
+pub(super) fn query(uri: &Uri) -> &str {
+    uri.query().unwrap_or_default()
+}
+
 /// Returns the node that a request for figures selects: that of the query, or that of an API server's proxy.
 pub(super) fn selected_node<B>(request: &Request<B>) -> Option<&str> {
-    node_parameter(request.uri().query().unwrap_or_default()).or_else(|| {
+    node_parameter(request.uri()).or_else(|| {
         let path = request.headers().get("x-forwarded-uri")?.to_str().ok()?;
         let (id, _) = path.strip_prefix("/api/v1/nodes/")?.split_once("/proxy/")?;
         // The forms are `NAME`, `NAME:PORT` and `SCHEME:NAME:PORT`.
@@ -46,8 +50,8 @@ pub(super) fn selected_node<B>(request: &Request<B>) -> Option<&str> {
 }
 
 /// Returns the node parameter of a query.
-pub(super) fn node_parameter(query: &str) -> Option<&str> {
-    query.split('&').find_map(|pair| pair.strip_prefix("node="))
+pub(super) fn node_parameter(uri: &Uri) -> Option<&str> {
+    query(uri).split('&').find_map(|pair| pair.strip_prefix("node="))
 }
 
 #[cfg(test)]

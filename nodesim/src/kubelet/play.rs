@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_wire::spdy::Session;
 
-use super::messages::{Body, ContainerPath, Refusal};
+use super::messages::{Answer, PodRequest};
 use super::routes::{RouteClaim, Routes};
 use super::service_links;
 use super::streams::Upgrade;
 use super::tokens::Tokens;
 use crate::agents::simulation::LocalStart;
 use crate::driver::shared::SimulatorState;
-use crate::local_process::protocol::{ContainerSetup, MountedFile, MountedVolume, SetupEvent, VolumeMount};
+use crate::local_process::protocol::{ContainerSetup, MountedFile, MountedVolume, PROTOCOL, SetupEvent, VolumeMount};
 use crate::node::Mode;
 use crate::plan::expansion::{BUDGET, expand};
 use crate::plan::volumes::VolumeContent;
@@ -27,24 +27,19 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Accepts a local process for a container.
-pub(super) fn play(
-    shared: &Arc<SimulatorState>,
-    routes: &Arc<Routes>,
-    path: ContainerPath<'_>,
-    accept: impl FnOnce() -> Result<(Response<Body>, Upgrade), Refusal>,
-) -> Result<Response<Body>, Refusal> {
+pub(super) fn play(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, request: PodRequest<'_>) -> Answer {
     let missing = |why: &str| (StatusCode::NOT_FOUND, why.to_owned());
     let core = shared.core.lock();
-    let found = core.agents.find(path.namespace, path.pod).filter(|(_, node)| node.mode == Mode::Up);
+    let found = core.agents.find(request.namespace, request.pod).filter(|(_, node)| node.mode == Mode::Up);
     let (pod, _) = found.ok_or_else(|| missing("its node is down, or has not started it"))?;
-    let index = pod.plan.containers.iter().position(|plan| &*plan.name == path.container);
+    let index = pod.plan.containers.iter().position(|plan| &*plan.name == request.container);
     let index = index.ok_or_else(|| missing("it has no such container"))?;
     let key = pod.key.clone();
     let uid = pod.uid.clone();
     drop(core);
 
-    let claim = routes.claim(path.namespace, uid)?;
-    let (response, upgrade) = accept()?;
+    let claim = routes.claim(request.namespace, uid)?;
+    let (response, upgrade) = Upgrade::accept(request.http, &[PROTOCOL])?;
     let mut played =
         PlayedContainer { shared: shared.clone(), key, index, claim, tokens: Tokens::default(), links: None };
     tokio::spawn(async move {

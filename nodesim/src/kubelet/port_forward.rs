@@ -16,7 +16,7 @@ use kelson_wire::spdy::Stream;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::messages::{Body, Refusal};
+use super::messages::{Answer, PodRequest};
 use super::routes::Routes;
 use super::streams::Upgrade;
 use crate::driver::shared::SimulatorState;
@@ -24,7 +24,7 @@ use crate::node::Mode;
 use crate::pod::Phase;
 
 /// The protocol inside of SPDY.
-pub(super) const PROTOCOLS: &[&str] = &["portforward.k8s.io"];
+const PROTOCOLS: &[&str] = &["portforward.k8s.io"];
 /// Buffer per direction in bytes.
 const BUFFER: usize = 16 << 10;
 /// Maximum number of connections whose second stream has not come yet.
@@ -75,13 +75,8 @@ impl Server {
 }
 
 /// Starts to forward ports of a pod.
-pub(super) fn port_forward(
-    shared: &Arc<SimulatorState>,
-    routes: &Arc<Routes>,
-    namespace: &str,
-    name: &str,
-    accept: impl FnOnce() -> Result<(Response<Body>, Upgrade), Refusal>,
-) -> Result<Response<Body>, Refusal> {
+pub(super) fn port_forward(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, request: PodRequest<'_>) -> Answer {
+    let PodRequest { namespace, pod: name, .. } = request;
     let server = {
         let core = shared.core.lock();
         let found = core.agents.find(namespace, name).filter(|(_, node)| node.mode == Mode::Up);
@@ -95,7 +90,7 @@ pub(super) fn port_forward(
         let images = pod.plan.containers.iter().map(|plan| plan.image.clone());
         Server { pod: name.into(), uid: pod.uid.clone(), images: images.collect(), ..Server::default() }
     };
-    let (response, upgrade) = accept()?;
+    let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;
     let routes = routes.clone();
     let client = shared.client.clone();
     let namespace = namespace.to_string();

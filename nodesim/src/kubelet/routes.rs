@@ -3,13 +3,13 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_wire::spdy::{Session, Stream, StreamReader, StreamWriter};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::messages::{Body, Refusal, text};
+use super::messages::{Answer, Refusal, text};
 use crate::driver::shared::SimulatorState;
 use crate::local_process::protocol::{PORT, STALL_TIMEOUT};
 
@@ -71,7 +71,7 @@ impl Routes {
     }
 
     /// `/simulation/NAMESPACE/NODE,NODE`: confirms that the nodes are simulated, before the API server skips a call.
-    pub fn confirm(&self, shared: &SimulatorState, namespace: &str, nodes: &str) -> Result<Response<Body>, Refusal> {
+    pub fn confirm(&self, shared: &SimulatorState, namespace: &str, nodes: &str) -> Answer {
         if !shared.settings_known.is_cancelled() {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "the settings of the simulation are not known yet".into()));
         }

@@ -6,10 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::BodyExt;
-use hyper::upgrade::OnUpgrade;
 use kelson_common::prometheus::CONTENT_TYPE;
-use kelson_wire::kube::Body as WireBody;
+use kelson_wire::kube::Body;
 use kelson_wire::serve::{ConnectionLimits, Listener, ResponseBudget, ResponseFuture, STREAM_STALL};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,12 +19,12 @@ use tokio_util::sync::CancellationToken;
 use super::auth::{self, Caller};
 use super::exec::{self, ContainerFiles};
 use super::logs::logs;
-use super::messages::{Body, ContainerPath, Refusal, plain, segments, selected_node, text};
+use super::messages::{Answer, PodRequest, plain, segments, selected_node, text};
 use super::play::play;
-use super::port_forward;
+use super::port_forward::port_forward;
 use super::routes::Routes;
 use super::stats::{pods, summary};
-use super::streams::{STREAM_PROTOCOL, Upgrade};
+use super::streams::STREAM_PROTOCOL;
 use super::usage_metrics;
 use crate::config::KubeletConfig;
 use crate::driver::shared::SimulatorState;
@@ -92,32 +90,32 @@ impl Server {
         let caller = certificate.and_then(Caller::of).map(Arc::new);
 
         let limits = self.limits;
-        let service = move |request: Request<WireBody>| -> ResponseFuture {
+        let service = move |request: Request<Body>| -> ResponseFuture {
             // No route reads a body.
             Box::pin(self.clone().respond(caller.clone(), request.map(drop)))
         };
         limits.serve_tls(stream, service, CancellationToken::new()).await;
     }
 
-    async fn respond(self: Arc<Self>, caller: Option<Arc<Caller>>, request: Request<()>) -> Response<WireBody> {
+    async fn respond(self: Arc<Self>, caller: Option<Arc<Caller>>, request: Request<()>) -> Response<Body> {
         let allowed = auth::authorize(&self.shared, caller.as_deref(), request.method(), request.uri()).await;
         let response = match allowed {
             Ok(()) => self.respond_within_limits(caller.as_deref().map_or("", |caller| &caller.name), &request).await,
-            Err((status, message)) => on_wire(plain(status, message)),
+            Err((status, message)) => plain(status, message),
         };
 
-        if request.method() == Method::HEAD { response.map(|_| WireBody::default()) } else { response }
+        if request.method() == Method::HEAD { response.map(|_| Body::default()) } else { response }
     }
 
     /// Only the pages about whole nodes are large. Logs are sent in small pieces, and may be paused.
-    async fn respond_within_limits(&self, user: &str, request: &Request<()>) -> Response<WireBody> {
-        let work = async { on_wire(handle(self, request).unwrap_or_else(|(status, message)| plain(status, message))) };
+    async fn respond_within_limits(&self, user: &str, request: &Request<()>) -> Response<Body> {
+        let work = async { handle(self, request).unwrap_or_else(|(status, message)| plain(status, message)) };
 
         match segments(request.uri()).first().copied() {
             Some("pods" | "stats" | "metrics") => {
                 let response = self.budget.respond(user, true, self.limits.send_timeout, work).await;
                 let refusal = || plain(StatusCode::TOO_MANY_REQUESTS, "earlier responses have not been read\n");
-                response.unwrap_or_else(|| on_wire(refusal()))
+                response.unwrap_or_else(refusal)
             }
             Some("containerLogs") => {
                 let mut response = work.await;
@@ -127,10 +125,6 @@ impl Server {
             _ => work.await,
         }
     }
-}
-
-fn on_wire(response: Response<Body>) -> Response<WireBody> {
-    response.map(|body| body.map_err(|never| match never {}).boxed_unsync())
 }
 
 fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
@@ -160,7 +154,7 @@ fn tls(config: &KubeletConfig) -> Result<rustls::ServerConfig, Error> {
     Ok(tls)
 }
 
-fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refusal> {
+fn handle(server: &Server, request: &Request<()>) -> Answer {
     let Server { shared, files, routes, .. } = server;
     let parts = segments(request.uri());
     // Requests that upgrade the connection can have any method.
@@ -168,29 +162,17 @@ fn handle(server: &Server, request: &Request<()>) -> Result<Response<Body>, Refu
         return Ok(plain(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n"));
     }
 
-    let upgrade = request.extensions().get::<OnUpgrade>().cloned();
-    let accept = |known| move || Upgrade::accept(upgrade, request.headers(), known);
-    let query = request.uri().query().unwrap_or("");
+    let about = |namespace, pod, container| PodRequest { http: request, namespace, pod, container };
     let node = selected_node(request);
     let plays = request.headers().get(STREAM_PROTOCOL).is_some_and(|protocol| protocol == PROTOCOL);
-    Ok(match parts.as_slice() {
-        ["exec", namespace, pod, container] if plays => {
-            play(shared, routes, ContainerPath { namespace, pod, container }, accept([PROTOCOL].as_slice()))?
-        }
+    Ok(match parts[..] {
+        ["exec", namespace, pod, container] if plays => play(shared, routes, about(namespace, pod, container))?,
         ["simulation", namespace, nodes] => routes.confirm(shared, namespace, nodes)?,
-        ["exec", namespace, pod, container] => {
-            exec::exec(shared, files, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
-        }
-        ["attach", namespace, pod, container] => {
-            exec::attach(shared, ContainerPath { namespace, pod, container }, query, accept(exec::PROTOCOLS))?
-        }
-        ["portForward", namespace, pod] => {
-            port_forward::port_forward(shared, routes, namespace, pod, accept(port_forward::PROTOCOLS))?
-        }
+        ["exec", namespace, pod, container] => exec::exec(shared, files, about(namespace, pod, container))?,
+        ["attach", namespace, pod, container] => exec::attach(shared, about(namespace, pod, container))?,
+        ["portForward", namespace, pod] => port_forward(shared, routes, about(namespace, pod, ""))?,
         ["healthz"] | ["healthz", "ping"] => plain(StatusCode::OK, "ok"),
-        ["containerLogs", namespace, pod, container] => {
-            logs(shared, ContainerPath { namespace, pod, container }, query)?
-        }
+        ["containerLogs", namespace, pod, container] => logs(shared, about(namespace, pod, container))?,
         ["pods"] => text(StatusCode::OK, "application/json", pods(shared, node)),
         ["stats", "summary"] => text(StatusCode::OK, "application/json", summary(shared, node)),
         ["metrics"] => text(StatusCode::OK, CONTENT_TYPE, usage_metrics::kubelet(shared, node)),

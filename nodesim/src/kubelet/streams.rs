@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use http::header::{CONNECTION, HeaderMap, HeaderName, HeaderValue, UPGRADE};
-use http::{Response, StatusCode};
-use http_body_util::{BodyExt, Empty};
+use http::header::{CONNECTION, HeaderName, HeaderValue, UPGRADE};
+use http::{Request, Response, StatusCode};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use kelson_wire::kube::Body;
 use kelson_wire::spdy::{self, Session, Stream};
 use tokio::sync::mpsc;
 
-use super::messages::{Body, Refusal};
+use super::messages::Refusal;
 
 /// Header with the protocols inside of SPDY.
 pub(super) const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
@@ -29,14 +29,11 @@ impl Upgrade {
     ///
     /// # Errors
     /// The request asks for another protocol.
-    pub fn accept(
-        pending: Option<OnUpgrade>,
-        headers: &HeaderMap,
-        known: &[&'static str],
-    ) -> Result<(Response<Body>, Upgrade), Refusal> {
+    pub fn accept(request: &Request<()>, known: &[&'static str]) -> Result<(Response<Body>, Upgrade), Refusal> {
+        let headers = request.headers();
         let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         let wants_spdy = text(&UPGRADE).eq_ignore_ascii_case(spdy::PROTOCOL);
-        let Some(pending) = pending.filter(|_| wants_spdy) else {
+        let Some(pending) = request.extensions().get::<OnUpgrade>().filter(|_| wants_spdy).cloned() else {
             let message = "unable to upgrade: missing upgrade headers in request: SPDY/3.1 is needed\n";
             return Err((StatusCode::BAD_REQUEST, message.into()));
         };
@@ -50,7 +47,7 @@ impl Upgrade {
             let message = format!("unable to upgrade: unable to negotiate protocol: client supports {wanted:?}\n");
             return Err((StatusCode::FORBIDDEN, message));
         };
-        let mut response = Response::new(Empty::new().boxed_unsync());
+        let mut response = Response::new(Body::default());
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         let answers = response.headers_mut();
         answers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));

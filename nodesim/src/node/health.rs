@@ -90,11 +90,6 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Whether the disk is full.
-    pub fn is_full(&self) -> bool {
-        self.chaos == Chaos::Full
-    }
-
     /// Whether actions take longer.
     pub fn is_slow(&self) -> bool {
         self.chaos == Chaos::Slow

@@ -18,7 +18,6 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::{Map, Value, json};
 
 use crate::Millis;
-use crate::config::Config;
 use crate::digest::{hex64, mix};
 use crate::node::health::Health;
 use crate::node::lease::Lease;
@@ -103,13 +102,14 @@ pub(crate) struct Node {
 }
 
 /// Settings that all nodes share.
+#[derive(Default)]
 pub(crate) struct ClusterSettings {
     pub region: Arc<str>,
     pub seed: u64,
     pub address: Arc<str>,
     /// Port of the kubelet server. 0 if there is none.
     pub port: u16,
-    /// See [`Config::pod_network`].
+    /// See [`Config::pod_network`](crate::Config::pod_network).
     pub pod_network: Option<(Ipv4Addr, u8)>,
 }
 
@@ -319,7 +319,7 @@ impl Node {
     pub fn update(&mut self, node: view::Node, settings: &ClusterSettings) {
         self.exists = true;
         self.uid = node.metadata.uid;
-        self.ready = is_ready(&node.status);
+        self.ready = node.status.has_condition("Ready", true);
         let own = self.default_labels(settings);
         let labels = node.metadata.labels;
         let same =
@@ -440,10 +440,8 @@ impl Node {
     }
 
     fn info(&self, settings: &ClusterSettings) -> Value {
-        let mut machine = String::new();
-        hex64(mix(settings.seed, &self.name), &mut machine);
-        let mut boot = String::new();
-        hex64(mix(settings.seed.wrapping_add(u64::from(self.health.boots) + 1), &self.name), &mut boot);
+        let machine = hex64(mix(settings.seed, &self.name));
+        let boot = hex64(mix(settings.seed.wrapping_add(u64::from(self.health.boots) + 1), &self.name));
         let uuid = |text: &str| {
             format!("{}-{}-{}-{}-{}", &text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..32])
         };
@@ -466,16 +464,6 @@ impl Node {
         list.map(|name| json!({"names": [crate::plan::image::normalized(name)], "sizeBytes": crate::plan::image::size_bytes(name)}))
             .collect()
     }
-}
-
-/// Whether a node status is ready.
-pub(crate) fn is_ready(status: &view::NodeStatus) -> bool {
-    has_readiness(status, "True")
-}
-
-/// Whether the condition `Ready` has this status.
-pub(crate) fn has_readiness(status: &view::NodeStatus, wanted: &str) -> bool {
-    status.conditions.iter().any(|condition| condition.r#type == "Ready" && condition.status == wanted)
 }
 
 /// Formats a time as an API timestamp.
@@ -541,11 +529,6 @@ pub(crate) fn network(index: u32, nodes: usize, own: Option<(Ipv4Addr, u8)>) -> 
     }
     // If there are more VMs than networks, the last ones share one.
     (RANGES[0].0 + ((left % (1 << 15)) << (32 - prefix)), prefix)
-}
-
-/// Returns the configured zone of a VM by index.
-pub(crate) fn zone(config: &Config, index: usize) -> &str {
-    if config.zones.is_empty() { "" } else { &config.zones[index % config.zones.len()] }
 }
 
 #[cfg(test)]

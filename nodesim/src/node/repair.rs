@@ -42,10 +42,6 @@ impl NodeRepair {
 impl Node {
     /// Compares a status of the API and the known labels with the agent's own.
     pub(super) fn compare(&mut self, status: &view::NodeStatus, settings: &ClusterSettings) {
-        let differs = |(kind, holds): (&str, bool)| {
-            let wanted = if holds { "True" } else { "False" };
-            !status.conditions.iter().any(|condition| condition.r#type == kind && condition.status == wanted)
-        };
         let conditions = [
             ("MemoryPressure", self.health.memory.is_reported()),
             ("DiskPressure", self.health.disk.is_reported()),
@@ -56,7 +52,7 @@ impl Node {
         let repair = NodeRepair {
             labels: self.changed_labels(&KEPT_LABELS, settings),
             allocatable: self.extended_resources(status),
-            conditions: conditions.map(differs),
+            conditions: conditions.map(|(kind, holds)| !status.has_condition(kind, holds)),
             has_other_addresses: addresses.ne([("InternalIP", &*settings.address), ("Hostname", &*self.name)]),
         };
 

@@ -55,8 +55,9 @@ impl RestartRule {
 }
 
 /// Restart policy of a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum RestartPolicy {
+    #[default]
     Always,
     OnFailure,
     Never,
@@ -131,7 +132,7 @@ pub(crate) struct ContainerPlan {
 }
 
 /// Compiled pod spec.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Plan {
     /// Init containers, regular ones and ephemeral ones.
     pub containers: Box<[ContainerPlan]>,
@@ -329,25 +330,9 @@ fn expanded(pod: &view::Pod, container: &view::Container) -> view::Container {
 }
 
 /// Environment of a hook. It has no information about the pod.
-struct HookEnvironment(Millis);
+struct HookEnvironment;
 
-impl ScriptEnvironment for HookEnvironment {
-    fn variable(&self, _: &str) -> Option<String> {
-        None
-    }
-    fn started(&self) -> Millis {
-        0
-    }
-    fn hostname(&self) -> String {
-        String::new()
-    }
-    fn is_service(&self) -> bool {
-        false
-    }
-    fn work(&self) -> Millis {
-        self.0
-    }
-}
+impl ScriptEnvironment for HookEnvironment {}
 
 fn hook_plan(hook: &view::Hook, timings: &Timings) -> HookPlan {
     if let Some(sleep) = &hook.sleep {
@@ -361,7 +346,7 @@ fn hook_plan(hook: &view::Hook, timings: &Timings) -> HookPlan {
     }
     let container = view::Container { command: exec.command.clone(), ..view::Container::default() };
     let (duration, code) = match Program::known(&container, timings) {
-        Some(program @ Program::Script(_)) => program.outcome(&HookEnvironment(0)).exit.unwrap_or((Millis::MAX, 0)),
+        Some(program @ Program::Script(_)) => program.outcome(&HookEnvironment).exit.unwrap_or((Millis::MAX, 0)),
         // Unknown programs take no time.
         _ => (0, 0),
     };
@@ -460,7 +445,7 @@ mod tests {
         .unwrap();
         let plan = Plan::of(&pod, &Timings::default());
         let container = &plan.containers[0];
-        assert_eq!(container.program.outcome(&HookEnvironment(0)).exit, Some((0, 7)));
+        assert_eq!(container.program.outcome(&HookEnvironment).exit, Some((0, 7)));
         assert_eq!(container.post_start, Some(HookPlan { duration: 2000, code: 1 }));
         assert_eq!(container.pre_stop, Some(HookPlan { duration: 3000, code: 0 }));
         assert_eq!(container.probes[0].result, crate::plan::probe::ProbeResult::Fails);

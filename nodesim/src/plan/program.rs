@@ -2,8 +2,7 @@
 
 use crate::Millis;
 use crate::config::Timings;
-use crate::plan::image;
-use crate::plan::image::Entry;
+use crate::plan::image::{self, Entry};
 use crate::shell::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, program_name, sets_errexit};
 use crate::view;
 

@@ -39,10 +39,12 @@ impl ResourceAmounts {
 }
 
 /// Requests and limits of a container as in its spec.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct ContainerResources {
-    requests: Amounts,
+    #[serde(skip_serializing_if = "Amounts::is_empty")]
     limits: Amounts,
+    #[serde(skip_serializing_if = "Amounts::is_empty")]
+    requests: Amounts,
 }
 
 /// Quantities by resource name.
@@ -66,13 +68,6 @@ impl Amounts {
 impl Serialize for Amounts {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_map(self.0.iter().map(|(name, amount)| (name, amount)))
-    }
-}
-
-impl Serialize for ContainerResources {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let parts = [("limits", &self.limits), ("requests", &self.requests)];
-        serializer.collect_map(parts.into_iter().filter(|(_, amounts)| !amounts.is_empty()))
     }
 }
 

@@ -14,8 +14,7 @@ use crate::pod::environment::ProgramEnvironment;
 use crate::pod::{Failure, GUESSED, Phase, Pod, backoff_duration};
 use crate::simulation::SimulationSettings;
 use crate::status_digest::CONDITIONS;
-use crate::view;
-use crate::view::ContainerStatus;
+use crate::view::{self, ContainerStatus};
 
 fn parse_time(text: &Option<String>) -> Option<Millis> {
     let at = timestamp::parse(text.as_ref()?)?.duration_since(UNIX_EPOCH).ok()?;

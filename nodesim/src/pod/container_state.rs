@@ -77,7 +77,7 @@ pub(crate) struct Running {
 }
 
 /// Container of a pod.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Container {
     pub stage: Stage,
     pub restarts: u32,

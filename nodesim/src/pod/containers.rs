@@ -2,14 +2,12 @@
 
 use super::{KILLED, Pod, StepContext, backoff_duration};
 use crate::Millis;
-use crate::plan::image;
-use crate::plan::image::ImageError;
+use crate::plan::image::{self, ImageError};
 use crate::plan::probe::{ProbeKind, ProbeOutcome};
 use crate::plan::{ContainerPlan, PullPolicy};
 use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
-use crate::pod::events::EventObject;
 use crate::shell::FileChange;
 use crate::simulation::{ImageBehavior, SimulationSettings};
 use crate::sources::SourceError;
@@ -35,20 +33,6 @@ impl Pod {
             true => (0..index).all(|before| self.is_complete(before)),
             false => self.initialized(),
         }
-    }
-
-    /// Records a `Normal` event about a container. The message is created only if the event is sent.
-    fn record_normal(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
-        let container = &self.plan.containers[at].name;
-        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
-        context.events.normal(context.now, about, reason, text);
-    }
-
-    /// The same for a `Warning` event.
-    fn record_warning(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
-        let container = &self.plan.containers[at].name;
-        let about = EventObject { key: &self.key, uid: &self.uid, container, node: &context.node.name };
-        context.events.warning(context.now, about, reason, text);
     }
 
     pub(super) fn step_container(&mut self, index: usize, context: &mut StepContext) -> bool {
@@ -98,7 +82,7 @@ impl Pod {
             }
         };
         if let Stage::PullFailed { reason, .. } = stage {
-            self.record_warning(index, context, "Failed", || format!("Error: {reason}: image {:?}", plan.image));
+            self.warn(&plan.name, context, "Failed", || format!("Error: {reason}: image {:?}", plan.image));
         }
         self.containers[index].stage = stage;
     }
@@ -110,7 +94,7 @@ impl Pod {
         if image_error(plan, context.simulation).is_some() {
             container.stage = Stage::PullFailed { reason: "ErrImagePull", at: now + PULL_ERROR_SHOWN };
             let image = &plan.image;
-            self.record_warning(index, context, "Failed", || {
+            self.warn(&plan.name, context, "Failed", || {
                 format!("Failed to pull image \"{image}\": {}: not found", image::normalized(image))
             });
             return;
@@ -185,7 +169,7 @@ impl Pod {
         let SourceError::Failed(message) = error else { return };
         if container.error.as_deref() != Some(message.as_str()) {
             container.error = Some(message.as_str().into());
-            self.record_warning(index, context, "Failed", || format!("Error: {message}"));
+            self.warn(&self.plan.containers[index].name, context, "Failed", || format!("Error: {message}"));
         }
     }
 
@@ -258,7 +242,7 @@ impl Pod {
     fn report_probe_failure(&mut self, index: usize, kind: ProbeKind, context: &mut StepContext) {
         let mut title = kind.name().to_string();
         title[..1].make_ascii_uppercase();
-        self.record_warning(index, context, "Unhealthy", || format!("{title} probe failed"));
+        self.warn(&self.plan.containers[index].name, context, "Unhealthy", || format!("{title} probe failed"));
     }
 
     /// Sends SIGTERM after the preStop hook. SIGKILL follows after the grace period.
@@ -354,7 +338,7 @@ impl Pod {
         }
         container.stage = Stage::BackOff { until: ended.finished + backoff_duration(level - 1, context.timings) };
         let plan = &self.plan.containers[index];
-        self.record_warning(index, context, "BackOff", || {
+        self.warn(&plan.name, context, "BackOff", || {
             format!("Back-off restarting failed container {} in pod {}", plan.name, self.key)
         });
     }

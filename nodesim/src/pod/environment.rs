@@ -148,12 +148,8 @@ impl ProgramEnvironment {
         }
     }
 
-    /// Returns all variables. Later sources replace earlier ones, and single variables replace those of whole objects.
-    pub fn variables(&self) -> Vec<(String, String)> {
-        self.variables_over(BTreeMap::new()).into_iter().collect()
-    }
-
-    /// Adds all variables to those of Services.
+    /// Adds all variables to those of Services. Later sources replace earlier ones, and single variables replace those
+    /// of whole objects.
     pub fn variables_over(&self, mut variables: BTreeMap<String, String>) -> BTreeMap<String, String> {
         let env = &self.container().env;
         for from in &env.from {
@@ -306,17 +302,6 @@ impl ProgramEnvironment {
         let (volume, path) = self.mount_of(path)?;
         self.files(volume).remove(&path)
     }
-
-    /// Returns the names in a directory of a mounted volume. `None` if there is none at this path.
-    pub fn directory(&self, path: &str) -> Option<Vec<String>> {
-        let (volume, path) = self.mount_of(path)?;
-        let prefix = if path.is_empty() { path } else { format!("{path}/") };
-        let files = self.files(volume);
-        let names = files.keys().filter_map(|file| file.strip_prefix(&prefix)?.split('/').next().map(String::from));
-        let mut names: Vec<String> = names.collect();
-        names.dedup();
-        (!names.is_empty() || prefix.is_empty()).then_some(names)
-    }
 }
 
 impl ScriptEnvironment for ProgramEnvironment {
@@ -353,8 +338,8 @@ impl ScriptEnvironment for ProgramEnvironment {
         self.work
     }
 
-    fn all_variables(&self) -> Vec<(String, String)> {
-        self.variables()
+    fn variables(&self) -> Vec<(String, String)> {
+        self.variables_over(BTreeMap::new()).into_iter().collect()
     }
 
     fn read_file(&self, path: &str) -> Option<String> {
@@ -364,8 +349,14 @@ impl ScriptEnvironment for ProgramEnvironment {
         }
     }
 
-    fn list_directory(&self, path: &str) -> Option<Vec<String>> {
-        self.directory(path)
+    fn directory(&self, path: &str) -> Option<Vec<String>> {
+        let (volume, path) = self.mount_of(path)?;
+        let prefix = if path.is_empty() { path } else { format!("{path}/") };
+        let files = self.files(volume);
+        let names = files.keys().filter_map(|file| file.strip_prefix(&prefix)?.split('/').next().map(String::from));
+        let mut names: Vec<String> = names.collect();
+        names.dedup();
+        (!names.is_empty() || prefix.is_empty()).then_some(names)
     }
 
     fn was_written(&self, path: &str) -> Option<bool> {
@@ -401,7 +392,7 @@ mod tests {
         sources.synced(SourceKind::Secret);
         let mut node = Node::new("node-1", &crate::vm::size::CATALOGUE[0], Arc::default(), "".into());
         node.sources = sources.table.clone();
-        let mut own = Pod::new("n/web".into(), "u".into(), 0, plan.clone(), 0);
+        let mut own = Pod::new("n/web".into(), "u".into(), Default::default(), plan.clone(), 0);
         own.containers[0].env_objects = plan.containers[0].env.load(&own.key, &mut sources)?;
         Ok(ProgramEnvironment::new(&own, 0, 0, &node, &Timings::default()))
     }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::Millis;
+use crate::pod::{Pod, StepContext};
 
 /// Maximum number of queued events. New ones are dropped beyond it.
 const MAX_EVENTS: usize = 4_096;
@@ -22,6 +23,7 @@ pub(crate) struct PodEvent {
 }
 
 /// Queue of events. Events beyond the rate limit are dropped.
+#[derive(Default)]
 pub(crate) struct EventQueue {
     queued: VecDeque<PodEvent>,
     per_second: u64,
@@ -54,42 +56,30 @@ impl EventQueue {
         }
         granted
     }
+}
 
-    /// Records a `Normal` event. The message is created only if the event is sent.
-    pub fn normal(&mut self, now: Millis, object: EventObject, reason: &'static str, text: impl FnOnce() -> String) {
+/// A message is created only if its event is sent.
+impl Pod {
+    /// Records a `Normal` event about a container.
+    pub fn record_normal(&self, at: usize, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
         // A fifth of the burst is reserved for warnings.
-        if self.grant(now, self.per_second * 2_000) {
-            self.queued.push_back(object.event(false, reason, text()));
+        if context.events.grant(context.now, context.events.per_second * 2_000) {
+            self.record(&self.plan.containers[at].name, context, false, reason, text());
         }
     }
 
-    /// Records a `Warning` event.
-    pub fn warning(&mut self, now: Millis, object: EventObject, reason: &'static str, text: impl FnOnce() -> String) {
-        if self.grant(now, 0) {
-            self.queued.push_back(object.event(true, reason, text()));
+    /// Records a `Warning` event about the container with this name, or about the whole pod if that is empty.
+    pub fn warn(&self, container: &str, context: &mut StepContext, reason: &'static str, text: impl Fn() -> String) {
+        if context.events.grant(context.now, 0) {
+            self.record(container, context, true, reason, text());
         }
     }
-}
 
-/// Object of an event.
-pub(crate) struct EventObject<'a> {
-    pub key: &'a Arc<str>,
-    pub uid: &'a Arc<str>,
-    /// Name of the container. Empty for the whole pod.
-    pub container: &'a str,
-    pub node: &'a Arc<str>,
-}
-
-impl EventObject<'_> {
-    fn event(&self, warning: bool, reason: &'static str, message: String) -> PodEvent {
-        PodEvent {
-            key: self.key.clone(),
-            uid: self.uid.clone(),
-            container: self.container.into(),
-            node: self.node.clone(),
-            warning,
-            reason,
-            message,
-        }
+    fn record(&self, container: &str, context: &mut StepContext, warning: bool, reason: &'static str, message: String) {
+        let key = self.key.clone();
+        let uid = self.uid.clone();
+        let node = context.node.name.clone();
+        let event = PodEvent { key, uid, container: container.into(), node, warning, reason, message };
+        context.events.queued.push_back(event);
     }
 }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use kelson_wire::kube::ObjectKey;
 
 use crate::Millis;
+use crate::agents::queue::Slot;
 use crate::config::Timings;
 use crate::node::health::REBOOT_TIME;
 use crate::node::{Images, NO_NETWORK, Node};
@@ -26,7 +27,7 @@ use crate::plan::Plan;
 use crate::plan::probe::ProbeState;
 use crate::plan::usage::Usage;
 use crate::pod::container_state::{Container, Stage, Termination};
-use crate::pod::events::{EventObject, EventQueue};
+use crate::pod::events::EventQueue;
 use crate::pod::repair::StatusRepair;
 use crate::pod::resize::Resize;
 use crate::simulation::SimulationSettings;
@@ -43,8 +44,9 @@ const MAX_REPORT_DELAYS: u64 = 5;
 const MAX_ROUNDS: usize = 64;
 
 /// `status.phase`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
+    #[default]
     Pending,
     Running,
     Succeeded,
@@ -60,10 +62,6 @@ impl Phase {
             Phase::Failed => "Failed",
         }
     }
-
-    pub fn is_terminal(self) -> bool {
-        matches!(self, Phase::Succeeded | Phase::Failed)
-    }
 }
 
 /// Condition of a pod with a container whose result is not known.
@@ -77,11 +75,12 @@ pub(crate) struct Failure {
 }
 
 /// Pod on a simulated node.
+#[derive(Default)]
 pub(crate) struct Pod {
     /// `namespace/name`.
     pub key: Arc<str>,
     pub uid: Arc<str>,
-    pub node: u32,
+    pub node: Slot,
     pub plan: Arc<Plan>,
     pub generation: i64,
     /// The digest of the version that was applied last.
@@ -113,7 +112,7 @@ pub(crate) struct Pod {
     pub mount_error: Option<Box<str>>,
     /// Whether the status has had the condition about guesses.
     was_guessed: bool,
-    /// Whether another component needs the final status before the pod is deleted.
+    /// Whether another component needs the final status, so that it must be written before the pod is deleted.
     pub needs_final_status: bool,
     pub containers: Box<[Container]>,
     /// Status and last transition time, in the order of [`CONDITIONS`].
@@ -148,44 +147,20 @@ pub(crate) struct StepContext<'a> {
 }
 
 impl Pod {
-    pub fn new(key: Arc<str>, uid: Arc<str>, node: u32, plan: Arc<Plan>, now: Millis) -> Pod {
-        let containers = plan.containers.iter().map(|_| Container::default()).collect();
+    pub fn new(key: Arc<str>, uid: Arc<str>, node: Slot, plan: Arc<Plan>, now: Millis) -> Pod {
         Pod {
             key,
             uid,
             node,
-            generation: 0,
-            digest: None,
-            ip: None,
-            phase: Phase::Pending,
-            final_phase: None,
             started: now,
             sandbox_at: now,
-            failure: None,
-            stopping: None,
-            deleting: false,
-            removed: false,
-            annotated: false,
             mounted: !plan.has_volume_sources && plan.sandbox_error.is_none(),
-            attached: Box::default(),
-            resize: Resize::None,
-            memory_used: 0,
-            mount_error: None,
-            was_guessed: false,
-            needs_final_status: false,
-            containers,
+            containers: plan.containers.iter().map(|_| Container::default()).collect(),
             conditions: [(false, now); 4],
             gates_met: true,
-            holds_resources: false,
-            dirty: None,
-            queued: false,
-            in_flight: false,
-            attempts: 0,
-            not_before: 0,
-            published: 0,
-            repair: StatusRepair::default(),
             armed: Millis::MAX,
             plan,
+            ..Pod::default()
         }
     }
 
@@ -206,7 +181,7 @@ impl Pod {
 
     /// Whether all containers are finished.
     pub fn is_finished(&self) -> bool {
-        self.phase.is_terminal()
+        matches!(self.phase, Phase::Succeeded | Phase::Failed)
     }
 
     /// Whether the pod is being deleted and all its containers are finished, so that its object can be deleted.
@@ -215,14 +190,15 @@ impl Pod {
     }
 
     /// Fails the pod without running it.
-    pub fn reject(&mut self, reason: &str, message: String, now: Millis) {
+    pub fn reject(&mut self, failure: Failure, now: Millis) {
         self.phase = Phase::Failed;
-        self.failure = Some(Box::new(Failure { reason: reason.into(), message }));
+        self.failure = Some(Box::new(failure));
         self.dirty.get_or_insert(now);
     }
 
     /// Ends the pod because its node has too little memory or disk space.
     pub fn evict(&mut self, message: String, context: &mut StepContext) {
+        self.warn("", context, "Evicted", || message.clone());
         self.failure = Some(Box::new(Failure { reason: "Evicted".into(), message }));
         self.stop(0, context);
     }
@@ -350,8 +326,7 @@ impl Pod {
     fn warn_once(&mut self, reason: &'static str, message: String, context: &mut StepContext) {
         if self.mount_error.as_deref() != Some(message.as_str()) {
             self.mount_error = Some(message.as_str().into());
-            let about = EventObject { key: &self.key, uid: &self.uid, container: "", node: &context.node.name };
-            context.events.warning(context.now, about, reason, || message);
+            self.warn("", context, reason, || message.clone());
         }
     }
 

@@ -13,6 +13,10 @@ use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 const SECRET_REMEDY: &str =
     " (simulated pods write no Secrets: create it, or run its writer on a real node or with `kelson run`)";
 
+fn set_up_failure(volume: &str, reason: &str) -> SourceError {
+    SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{volume}\" : {reason}"))
+}
+
 /// Checks a source of files.
 fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Result<(), SourceError> {
     if let FileSource::TrustBundle(bundle) = file {
@@ -96,7 +100,7 @@ pub(crate) fn check_inline(
         };
         if let Source::Failure(reason) = &*source {
             sources.wait(SourceKind::Inline, &key, pod);
-            return Err(SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}")));
+            return Err(set_up_failure(name, reason));
         }
     }
     Ok(())
@@ -124,12 +128,10 @@ pub(crate) fn check(
             }
             VolumeContent::Files(files) => {
                 for file in files {
-                    check_files(file, pod, sources).map_err(|error| match error {
-                        SourceError::Failed(reason) => {
-                            SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{name}\" : {reason}"))
-                        }
-                        SourceError::Waiting => SourceError::Waiting,
-                    })?;
+                    match check_files(file, pod, sources) {
+                        Err(SourceError::Failed(reason)) => return Err(set_up_failure(name, &reason)),
+                        checked => checked?,
+                    }
                 }
             }
         }

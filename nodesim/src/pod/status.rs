@@ -6,7 +6,6 @@ use serde_json::value::RawValue;
 use crate::Millis;
 use crate::digest::{hex64, mix};
 use crate::node::format_time;
-use crate::plan::RestartPolicy;
 use crate::plan::image;
 use crate::plan::resources::{Amounts, ContainerResources};
 use crate::pod::behavior::NOT_SIMULATED;
@@ -150,6 +149,8 @@ pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<B
     let statuses = |range: std::ops::Range<usize>| {
         range.map(|index| container_status(pod, index, name, timings)).collect::<Vec<_>>()
     };
+    // A rejected pod has no containers.
+    let (init_count, main_end) = if pod.is_rejected() { (0, 0) } else { (pod.plan.init_count, pod.plan.main_end) };
     let is_repair = pod.repair.is_pending;
     // Lists of addresses are merged, which would keep those that another client has written.
     let addresses = |ip: &str| -> Vec<Address> {
@@ -172,13 +173,8 @@ pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<B
         host_ips: addresses(host),
         pod_ips: pod_ip.as_deref().map(addresses).unwrap_or_default(),
         pod_ip,
-        // A rejected pod has no containers.
-        init_container_statuses: if pod.is_rejected() { Vec::new() } else { statuses(0..pod.plan.init_count) },
-        container_statuses: if pod.is_rejected() {
-            Vec::new()
-        } else {
-            statuses(pod.plan.init_count..pod.plan.main_end)
-        },
+        init_container_statuses: statuses(0..init_count),
+        container_statuses: statuses(init_count..main_end),
         ephemeral_container_statuses: statuses(pod.plan.main_end..pod.containers.len()),
     };
     serde_json::value::to_raw_value(&Patch { metadata: Meta { uid: &pod.uid }, status })
@@ -260,9 +256,7 @@ fn names(pod: &Pod, range: std::ops::Range<usize>, wanted: impl Fn(usize) -> boo
 
 /// ID of one run of a container; `run` is the number of restarts before it.
 pub(crate) fn container_id(pod: &Pod, index: usize, run: u32) -> String {
-    let mut id = String::new();
-    hex64(mix(u64::from(run), &pod.uid) ^ mix(index as u64, &pod.plan.containers[index].name), &mut id);
-    id
+    hex64(mix(u64::from(run), &pod.uid) ^ mix(index as u64, &pod.plan.containers[index].name))
 }
 
 fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &crate::Timings) -> ContainerStatus<'a> {
@@ -281,7 +275,8 @@ fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &cr
     let started = |since| State::Running { started_at: format_time(since) };
     let last =
         container.last.as_deref().map_or(State::Absent {}, |run| ended(run, container.restarts.saturating_sub(1)));
-    let (state, last_state) = match (container.stage, &container.exited) {
+    let latest = container.exited.as_deref().map(|run| ended(run, container.restarts));
+    let (state, last_state) = match (container.stage, latest) {
         (Stage::Running(running), _) => (started(running.since), last),
         (Stage::Killing { since, .. }, _) => (started(since), last),
         (Stage::BackOff { .. }, Some(exited)) => {
@@ -292,7 +287,7 @@ fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &cr
                 pod.object_key().namespace,
                 pod.uid
             );
-            (waiting("CrashLoopBackOff", Some(text)), ended(exited, container.restarts))
+            (waiting("CrashLoopBackOff", Some(text)), exited)
         }
         (Stage::PullFailed { reason, .. }, exited) => {
             let text = match reason {
@@ -306,15 +301,14 @@ fn container_status<'a>(pod: &'a Pod, index: usize, pod_name: &str, timings: &cr
                 ),
                 _ => format!("failed to pull and unpack image \"{}\": not found", image::normalized(&plan.image)),
             };
-            let last_state = exited.as_ref().map_or(last, |exited| ended(exited, container.restarts));
-            (waiting(reason, Some(text)), last_state)
+            (waiting(reason, Some(text)), exited.unwrap_or(last))
         }
-        (Stage::ConfigError, exited) if container.error.is_some() => {
-            let last_state = exited.as_ref().map_or(last, |exited| ended(exited, container.restarts));
-            (waiting("CreateContainerConfigError", container.error.as_deref().map(String::from)), last_state)
-        }
+        (Stage::ConfigError, exited) if container.error.is_some() => (
+            waiting("CreateContainerConfigError", container.error.as_deref().map(String::from)),
+            exited.unwrap_or(last),
+        ),
         // Between two runs the latest result is reported.
-        (_, Some(exited)) => (ended(exited, container.restarts), last),
+        (_, Some(exited)) => (exited, last),
         (_, None) => (waiting(pod.default_waiting_reason(), None), last),
     };
     let has_run = container.has_run();
@@ -343,19 +337,11 @@ fn image_id(name: &str) -> String {
     if name.contains("@sha256:") {
         return image::normalized(name);
     }
-    let mut id = image::repository(name);
-    id.push_str("@sha256:");
-    hex64(mix(0, &image::normalized(name)), &mut id);
-    id
+    format!("{}@sha256:{}", image::repository(name), hex64(mix(0, &image::normalized(name))))
 }
 
 /// Formats a back-off like the kubelet: `10s`, `2m40s`.
 fn format_backoff(length: Millis) -> String {
     let seconds = length / 1000;
     if seconds < 60 { format!("{seconds}s") } else { format!("{}m{}s", seconds / 60, seconds % 60) }
-}
-
-/// Whether another component needs the final status, so that it must be written before the pod is deleted.
-pub(crate) fn needs_final_status(restart: RestartPolicy, has_finalizers: bool) -> bool {
-    has_finalizers || restart != RestartPolicy::Always
 }

@@ -85,10 +85,10 @@ impl Simulation {
                 let respond = self.respond(&call.request);
                 self.agents.handle_response(self.now, &call, respond);
             }
-            for kind in self.agents.take_requested_sources() {
+            for kind in self.agents.runtime.sources.take_requested() {
                 self.agents.sources_synced(self.now, kind);
             }
-            for event in self.agents.take_events() {
+            for event in self.agents.runtime.events.take() {
                 if self.events {
                     let kind = if event.warning { "Warning" } else { "Normal" };
                     self.log(&format!("event {kind} {}: {}", event.reason, event.message));

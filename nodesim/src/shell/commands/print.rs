@@ -32,8 +32,11 @@ pub(super) fn echo(args: &[String], _: &dyn ProcessInfo) -> Option<String> {
     Some(if flags.contains('n') { text } else { text + "\n" })
 }
 
+/// `printf` with `%s`, `%d` and `%%`.
 pub(super) fn printf(args: &[String], _: &dyn ProcessInfo) -> Option<String> {
-    Some(format_words(args))
+    let mut args = args.iter().map(String::as_str);
+    let format = unescape(args.next().unwrap_or(""));
+    Some(substitute(&format, '%', |letter| "sdiu".contains(letter).then(|| args.next().unwrap_or(""))))
 }
 
 /// `env` without a command.
@@ -117,40 +120,27 @@ pub(super) fn seq(args: &[String], process: &dyn ProcessInfo) -> Option<String> 
 
 /// Replaces the escape sequences of line breaks, tabs and backslashes.
 pub(super) fn unescape(text: &str) -> String {
+    substitute(text, '\\', |letter| match letter {
+        'n' => Some("\n"),
+        't' => Some("\t"),
+        'r' => Some("\r"),
+        _ => None,
+    })
+}
+
+/// Replaces `marker` and the letter after it with the value of that letter, if it has one. Two markers stand for one.
+fn substitute<'a>(text: &str, marker: char, mut value_of: impl FnMut(char) -> Option<&'a str>) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
+        if c != marker {
             out.push(c);
             continue;
         }
-        match chars.next() {
-            Some('n') => out.push('\n'),
-            Some('t') => out.push('\t'),
-            Some('r') => out.push('\r'),
-            Some('\\') | None => out.push('\\'),
-            Some(other) => out.extend(['\\', other]),
-        }
-    }
-    out
-}
-
-/// Formats `printf` arguments with `%s`, `%d` and `%%`.
-fn format_words(args: &[String]) -> String {
-    let Some((format, values)) = args.split_first() else { return String::new() };
-    let mut values = values.iter();
-    let mut out = String::new();
-    let format = unescape(format);
-    let mut chars = format.chars();
-    while let Some(c) = chars.next() {
-        if c != '%' {
-            out.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('s' | 'd' | 'i' | 'u') => out.push_str(values.next().map_or("", String::as_str)),
-            Some('%') | None => out.push('%'),
-            Some(other) => out.extend(['%', other]),
+        match chars.next().filter(|next| *next != marker) {
+            Some(letter) if let Some(value) = value_of(letter) => out.push_str(value),
+            Some(letter) => out.extend([marker, letter]),
+            None => out.push(marker),
         }
     }
     out

@@ -30,7 +30,7 @@ impl ProcessInfo for ScriptProcess<'_> {
     }
 
     fn variables(&self) -> Vec<(String, String)> {
-        self.environment.all_variables()
+        self.environment.variables()
     }
 
     fn max_sequence(&self) -> i64 {
@@ -52,7 +52,7 @@ pub(crate) fn sets_errexit(option: &str) -> bool {
 fn mounted_output(name: &str, args: &[String], environment: &dyn ScriptEnvironment) -> Option<String> {
     operands(args).next()?;
     let list =
-        |path: &str| Some(environment.list_directory(path)?.iter().map(|name| format!("{name}\n")).collect::<String>());
+        |path: &str| Some(environment.directory(path)?.iter().map(|name| format!("{name}\n")).collect::<String>());
     match name {
         "cat" => operands(args).map(|path| environment.read_file(path)).collect(),
         "ls" => operands(args).map(|path| list(path)).collect(),

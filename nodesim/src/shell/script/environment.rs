@@ -2,28 +2,38 @@
 
 use crate::Millis;
 
-/// Environment of a script.
+/// Environment of a script. The defaults are those of a script that knows nothing about its container.
 pub(crate) trait ScriptEnvironment {
     /// Returns the value of an environment variable.
-    fn variable(&self, name: &str) -> Option<String>;
+    fn variable(&self, _name: &str) -> Option<String> {
+        None
+    }
     /// Returns the wall clock time at the start of the run.
-    fn started(&self) -> Millis;
+    fn started(&self) -> Millis {
+        0
+    }
     /// Returns the host name.
-    fn hostname(&self) -> String;
+    fn hostname(&self) -> String {
+        String::new()
+    }
     /// Whether an unknown program at the end of the script runs forever.
-    fn is_service(&self) -> bool;
+    fn is_service(&self) -> bool {
+        false
+    }
     /// Returns the run time of other unknown programs.
-    fn work(&self) -> Millis;
+    fn work(&self) -> Millis {
+        0
+    }
     /// Returns all environment variables.
-    fn all_variables(&self) -> Vec<(String, String)> {
+    fn variables(&self) -> Vec<(String, String)> {
         Vec::new()
     }
     /// Returns a file of a mounted volume.
     fn read_file(&self, _path: &str) -> Option<String> {
         None
     }
-    /// Returns the names in a directory of a mounted volume.
-    fn list_directory(&self, _path: &str) -> Option<Vec<String>> {
+    /// Returns the names in a directory of a mounted volume. `None` if there is none at this path.
+    fn directory(&self, _path: &str) -> Option<Vec<String>> {
         None
     }
     /// Whether earlier runs left a file. `None` if it is not on a writable volume.

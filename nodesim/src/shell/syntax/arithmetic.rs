@@ -8,6 +8,9 @@ pub(crate) fn evaluate(text: &str, value: &dyn Fn(&str) -> String) -> Option<i64
     (evaluator.at == evaluator.text.len()).then_some(result)
 }
 
+/// The sign of a binary operator, and its function, which fails on an overflow or a division by zero.
+type Operator = (&'static str, fn(i64, i64) -> Option<i64>);
+
 struct Evaluator<'a> {
     text: &'a [u8],
     at: usize,
@@ -47,31 +50,20 @@ impl Evaluator<'_> {
     }
 
     fn terms(&mut self) -> Option<i64> {
-        let mut left = self.factors()?;
-        loop {
-            if self.eat("+") {
-                left = left.checked_add(self.factors()?)?;
-            } else if self.eat("-") {
-                left = left.checked_sub(self.factors()?)?;
-            } else {
-                return Some(left);
-            }
-        }
+        self.chain(&[("+", i64::checked_add), ("-", i64::checked_sub)], Self::factors)
     }
 
     fn factors(&mut self) -> Option<i64> {
-        let mut left = self.atom()?;
-        loop {
-            if self.eat("*") {
-                left = left.checked_mul(self.atom()?)?;
-            } else if self.eat("/") {
-                left = left.checked_div(self.atom()?)?;
-            } else if self.eat("%") {
-                left = left.checked_rem(self.atom()?)?;
-            } else {
-                return Some(left);
-            }
+        self.chain(&[("*", i64::checked_mul), ("/", i64::checked_div), ("%", i64::checked_rem)], Self::atom)
+    }
+
+    /// Applies operators of one precedence from left to right.
+    fn chain(&mut self, operators: &[Operator], operand: fn(&mut Self) -> Option<i64>) -> Option<i64> {
+        let mut left = operand(self)?;
+        while let Some((_, apply)) = operators.iter().find(|(sign, _)| self.eat(sign)) {
+            left = apply(left, operand(self)?)?;
         }
+        Some(left)
     }
 
     fn atom(&mut self) -> Option<i64> {

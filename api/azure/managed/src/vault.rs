@@ -6,8 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
-use crate::resource::documents::Properties;
-use crate::resource::documents::key_vault::{AccessPolicyEntry, SecretBundle, VaultProperties};
+use crate::resource::documents::{Properties, AccessPolicyEntry, SecretBundle, VaultProperties};
 
 pub const VAULTS: &str = "Microsoft.KeyVault/vaults";
 /// Most secrets of a vault, deleted ones included.

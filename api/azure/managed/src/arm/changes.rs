@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::PoolRecord;
 use crate::region::{Region, now};
-use crate::resource::documents::container_service::CLUSTERS;
+use crate::resource::documents::CLUSTERS;
 
 /// The cluster of a request's path. `key` is `group/name` in lower case.
 pub fn existing(region: &Region, request: &Request, key: &str) -> ArmResult<Arc<Cluster>> {

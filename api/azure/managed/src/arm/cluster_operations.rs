@@ -8,7 +8,7 @@ use super::changes::existing;
 use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::{OperationStatus, Region, Target};
-use crate::resource::documents::container_service::POOLS;
+use crate::resource::documents::POOLS;
 
 /// Whether a path below a cluster is one of these.
 pub fn serves(path: &[&str]) -> bool {

@@ -9,13 +9,11 @@ use super::changes::{self, abort, check_running, throttle};
 use super::credentials::{self, ADMIN, USER};
 use super::request::{Reply, Request, boxed, no_such_path};
 use super::{generic, groups, pools, run_command};
-use crate::cluster::version;
-use crate::cluster::{Cluster, ClusterRecord, Rotations};
+use crate::cluster::{version, Cluster, ClusterRecord, Rotations};
 use crate::error::{ArmError, ArmResult};
 use crate::property;
 use crate::region::{OperationKind, Region};
-use crate::resource::documents::container_service::CLUSTERS;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{CLUSTERS, Properties, Resource};
 use crate::test_cluster::{PROFILE_FIELD, TestProfile};
 use crate::upgrade::removed_apis;
 

@@ -10,9 +10,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::{guid, random_guid};
 use crate::login::Identity;
 use crate::region::{GROUPS, Region};
-use crate::resource::documents::graph::DirectoryObject;
-use crate::resource::documents::managed_identity::{IDENTITIES, UserAssignedIdentityProperties};
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{DirectoryObject, IDENTITIES, UserAssignedIdentityProperties, Properties, Resource};
 
 /// The region's own service principal, and those of the managed identities.
 fn principals(region: &Region) -> Vec<Value> {

@@ -13,8 +13,7 @@ use super::{groups, ssh_keys, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::region::Region;
-use crate::resource::documents::monitor::WorkspaceProperties;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{WorkspaceProperties, Properties, Resource};
 use crate::resource::{InlineChild, ResourceId, types};
 use crate::vault::VAULTS;
 

@@ -16,8 +16,7 @@ use crate::logs::archive::ArchiveError;
 use crate::logs::feed::Feed;
 use crate::logs::{LogStore, analytics, collector, tables};
 use crate::region::Region;
-use crate::resource::documents::Properties;
-use crate::resource::documents::monitor::WorkspaceProperties;
+use crate::resource::documents::{Properties, WorkspaceProperties};
 
 /// Queries at a time; more wait. Each may keep [`Limits::memory`].
 static QUERIES: Semaphore = Semaphore::const_new(2);

@@ -12,8 +12,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::pool::{self, INITIAL_TAINTS, PoolRecord};
 use crate::property::{self, Section};
 use crate::region::{OperationKind, Region, now};
-use crate::resource::documents::Properties;
-use crate::resource::documents::container_service::{AgentPoolDeleteMachinesParameter, POOLS};
+use crate::resource::documents::{Properties, AgentPoolDeleteMachinesParameter, POOLS};
 
 /// A request for the pools of a cluster, for one of them, or something of it.
 pub async fn one(

@@ -11,8 +11,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::region::clock::now_text;
 use crate::region::reservations::{FOLDER, read};
-use crate::resource::documents::capacity::ReservationOrderProperties;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{ReservationOrderProperties, Properties, Resource};
 
 /// A request for one purchase or the list of all.
 pub async fn route(region: &std::sync::Arc<Region>, request: &Request) -> ArmResult<Reply> {

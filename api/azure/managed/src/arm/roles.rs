@@ -4,15 +4,13 @@ use http::Method;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::query;
+use super::{query, generic, groups};
 use super::request::{Reply, Request};
-use super::{generic, groups};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::{self, ASSIGNMENT, DEFINITION};
 use crate::region::Region;
 use crate::resource::ResourceId;
-use crate::resource::documents::Properties;
-use crate::resource::documents::authorization::{RoleAssignmentProperties, RoleDefinitionProperties};
+use crate::resource::documents::{Properties, RoleAssignmentProperties, RoleDefinitionProperties};
 
 /// Responds if the request is one of these.
 pub async fn route(region: &Region, request: &Request) -> Option<ArmResult<Reply>> {

@@ -23,13 +23,7 @@ use crate::cluster::secrets_store::{CLASSES, DRIVERS};
 use crate::cluster::{Cluster, SECRETS_STORE_DRIVER};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
-use crate::resource::documents::Properties;
-use crate::resource::documents::managed_identity::{
-    FederatedIdentityCredentialProperties, IDENTITIES, TOKEN_EXCHANGE, UserAssignedIdentityProperties,
-};
-use crate::resource::documents::secrets_store::{
-    AzureParameters, KeyVaultObject, SecretObject, SecretProviderClass, SecretProviderClassSpec,
-};
+use crate::resource::documents::{Properties, FederatedIdentityCredentialProperties, IDENTITIES, TOKEN_EXCHANGE, UserAssignedIdentityProperties, AzureParameters, KeyVaultObject, SecretObject, SecretProviderClass, SecretProviderClassSpec};
 
 /// Most objects of a class, and most Secrets that it asks for.
 const MAX_OBJECTS: usize = 100;

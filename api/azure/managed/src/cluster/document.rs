@@ -9,7 +9,7 @@ use super::test_profile::WITHIN_QUOTA;
 use super::version::Version;
 use crate::guid::guid;
 use crate::pool::{NodeVm, Pool, PoolRecord};
-use crate::resource::documents::container_service::CLUSTERS;
+use crate::resource::documents::CLUSTERS;
 use crate::test_cluster::PROFILE_FIELD;
 
 /// Most pools, as the service says it.

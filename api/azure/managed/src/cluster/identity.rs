@@ -8,7 +8,7 @@ use super::documents::{Envelope, ManagedClusterProperties, UserAssignedIdentity}
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::resource::Reference;
-use crate::resource::documents::monitor::WORKSPACES;
+use crate::resource::documents::WORKSPACES;
 
 impl Cluster {
     /// Whether users log in with tokens of the region's directory.

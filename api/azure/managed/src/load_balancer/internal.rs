@@ -12,8 +12,7 @@ use super::service::{self, annotation, present_address, requested_address};
 use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::ArmResult;
 use crate::region::Region;
-use crate::resource::documents::network::{AddressSpace, SUBNETS};
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{AddressSpace, SUBNETS, Properties, Resource};
 use crate::resource::{Reference, ResourceId};
 
 /// The subnet of a cluster without a network of the user's.

@@ -9,9 +9,7 @@ use kelson_objects::{List, Object};
 use serde_json::Value;
 
 use crate::guid::guid;
-use crate::resource::documents::authorization::RoleDefinitionProperties;
-use crate::resource::documents::container_service::CLUSTERS;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{RoleDefinitionProperties, CLUSTERS, Properties, Resource};
 
 pub use action::Action;
 pub(crate) use action::matches;

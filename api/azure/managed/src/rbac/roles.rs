@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::DEFINITION;
 use crate::guid::guid;
-use crate::resource::documents::container_service::CLUSTERS;
+use crate::resource::documents::CLUSTERS;
 use crate::vault::{Permission, VAULTS};
 
 /// Objects in a cluster that its readers read and its writers change.

@@ -4,8 +4,7 @@ use serde_json::Value;
 
 use super::Region;
 use crate::error::{ArmError, ArmResult};
-use crate::resource::documents::Properties;
-use crate::resource::documents::authorization::ManagementLockProperties;
+use crate::resource::documents::{Properties, ManagementLockProperties};
 
 /// Part of a lock's id between its scope and its name.
 const LOCKS: &str = "/providers/microsoft.authorization/locks/";

@@ -3,8 +3,7 @@
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::documents::resources::DeploymentProperties;
-use super::documents::{Properties, Resource};
+use super::documents::{DeploymentProperties, Properties, Resource};
 use super::id::ResourceId;
 
 pub const KIND: &str = "Microsoft.Resources/deployments";

@@ -1,7 +1,6 @@
 //! Diagnostic settings: the categories of a cluster's logs that they choose.
 
-use super::documents::container_service::CLUSTERS;
-use super::documents::monitor::{DiagnosticSettings, LogSettings, WORKSPACES};
+use super::documents::{CLUSTERS, DiagnosticSettings, LogSettings, WORKSPACES};
 use super::id::ResourceId;
 use super::reference::{Reference, check_reference};
 use crate::error::{ArmError, ArmResult};

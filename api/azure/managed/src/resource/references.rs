@@ -8,11 +8,7 @@ use std::collections::{BTreeSet, HashMap};
 use kelson_objects::Object;
 use serde_json::Value;
 
-use super::documents::Resource;
-use super::documents::container_service::CLUSTERS;
-use super::documents::managed_identity::IDENTITIES;
-use super::documents::monitor::{DIAGNOSTICS, WORKSPACES};
-use super::documents::network::{PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, SUBNETS};
+use super::documents::{Resource, CLUSTERS, IDENTITIES, DIAGNOSTICS, WORKSPACES, PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, SUBNETS};
 use super::id::ResourceId;
 use super::reference::{Reference, check_path, resembles_id};
 use crate::error::ArmResult;

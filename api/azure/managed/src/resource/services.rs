@@ -5,12 +5,7 @@ use std::net::Ipv4Addr;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::documents::Resource;
-use super::documents::authorization::{ManagementLockProperties, RoleAssignmentProperties, RoleDefinitionProperties};
-use super::documents::key_vault::VaultProperties;
-use super::documents::managed_identity::TOKEN_EXCHANGE;
-use super::documents::monitor::DiagnosticSettings;
-use super::documents::network::PublicIpAddressProperties;
+use super::documents::{Resource, ManagementLockProperties, RoleAssignmentProperties, RoleDefinitionProperties, VaultProperties, TOKEN_EXCHANGE, DiagnosticSettings, PublicIpAddressProperties};
 use super::id::ResourceId;
 use super::inline::complete_children;
 use super::references::check_ids;

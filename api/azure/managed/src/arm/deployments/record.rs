@@ -10,8 +10,7 @@ use crate::region::clock::now_text;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
 use crate::resource::deployment::is_running;
-use crate::resource::documents::resources::DeploymentProperties;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{DeploymentProperties, Properties, Resource};
 
 /// Deployments that a group or the subscription keeps, as in Azure. A new one replaces the oldest.
 const MAX_HISTORY: usize = 800;

@@ -16,8 +16,7 @@ use crate::arm::{dispatch, groups};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{OperationStatus, Region, now};
-use crate::resource::documents::resources::{DeploymentProperties, DeploymentValue};
-use crate::resource::documents::{Properties, ResourceList};
+use crate::resource::documents::{DeploymentProperties, DeploymentValue, Properties, ResourceList};
 use crate::resource::{ResourceId, deployment};
 use crate::template::{Arguments, Budget, Context, Fault, Instance, Lookup, NestedDeployment, Template};
 

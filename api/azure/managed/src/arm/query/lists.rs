@@ -8,8 +8,7 @@ use crate::catalogue::normalize_region;
 use crate::rbac;
 use crate::region::Region;
 use crate::resource::ResourceId;
-use crate::resource::documents::authorization::RoleAssignmentProperties;
-use crate::resource::documents::{Properties, Resource};
+use crate::resource::documents::{RoleAssignmentProperties, Properties, Resource};
 
 /// Where the value of a field is.
 #[derive(Clone, Copy)]

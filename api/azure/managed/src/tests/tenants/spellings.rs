@@ -5,8 +5,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::resource::Reference;
-use crate::resource::documents::monitor::{DIAGNOSTICS, WORKSPACES};
-use crate::resource::documents::network::{PUBLIC_ADDRESSES, SUBNETS};
+use crate::resource::documents::{DIAGNOSTICS, WORKSPACES, PUBLIC_ADDRESSES, SUBNETS};
 
 const SEEDS: u64 = 100;
 const INVALID: &str = "400 LinkedInvalidPropertyId";

@@ -35,6 +35,16 @@ impl ClusterError {
         ClusterError { target: target.into(), ..ClusterError::bad("InvalidParameter", message) }
     }
 
+    /// 400 `OperationNotAllowed`: waiting does not help.
+    pub fn not_allowed(message: impl Into<String>) -> ClusterError {
+        ClusterError::bad("OperationNotAllowed", message)
+    }
+
+    /// 409 `OperationNotAllowed`: the present state forbids it.
+    pub fn not_allowed_now(message: impl Into<String>) -> ClusterError {
+        ClusterError::conflict("OperationNotAllowed", message)
+    }
+
     /// 409 with this code.
     pub fn conflict(code: &str, message: impl Into<String>) -> ClusterError {
         ClusterError::new(409, code, message)

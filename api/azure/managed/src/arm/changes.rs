@@ -22,13 +22,8 @@ pub fn throttle(region: &Region, key: &str) -> ArmResult<()> {
 
 /// A stopped cluster can only be started or deleted.
 pub fn check_running(cluster: Option<&Cluster>) -> ArmResult<()> {
-    match cluster {
-        Some(cluster) if cluster.stopped => {
-            let message = format!("Managed cluster {} is stopped: start it first.", cluster.name);
-            Err(ArmError::conflict("OperationNotAllowed", message))
-        }
-        _ => Ok(()),
-    }
+    let Some(cluster) = cluster.filter(|cluster| cluster.stopped) else { return Ok(()) };
+    Err(ArmError::not_allowed_now(format!("Managed cluster {} is stopped: start it first.", cluster.name)))
 }
 
 /// Ends operations in progress early; what they did so far stays. With a pool, those of other pools go on.
@@ -37,10 +32,8 @@ pub async fn abort(region: &Arc<Region>, cluster: &Cluster, pool: Option<&PoolRe
         Some(record) => cluster.operation.iter().chain(&record.operation).cloned().collect(),
         None => cluster.operations(),
     };
-    let Some(first) = operations.first() else {
-        let message = "There is no operation in progress that could be aborted.";
-        return Err(ArmError::bad("OperationNotAllowed", message));
-    };
+    let none = || ArmError::not_allowed("There is no operation in progress that could be aborted.");
+    let first = operations.first().ok_or_else(none)?;
 
     for operation in &operations {
         region.cancel(operation).await?;

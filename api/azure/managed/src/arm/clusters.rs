@@ -197,12 +197,11 @@ async fn rotate(region: &Arc<Region>, cluster: &Cluster, count: fn(&mut Rotation
 
 async fn power(region: &Arc<Region>, cluster: &Cluster, key: &str, kind: OperationKind) -> ArmResult<Reply> {
     if kind == OperationKind::Stop && cluster.is_automatic() {
-        let message = "A cluster with a managed system node pool cannot be stopped.";
-        return Err(ArmError::bad("OperationNotAllowed", message));
+        return Err(ArmError::not_allowed("A cluster with a managed system node pool cannot be stopped."));
     }
     if kind == OperationKind::Stop && cluster.is_autoprovisioned() && !cluster.stopped {
         let message = "A cluster with node autoprovisioning cannot be stopped. Set its mode to Manual first.";
-        return Err(ArmError::bad("OperationNotAllowed", message));
+        return Err(ArmError::not_allowed(message));
     }
 
     let changed = region.begin(key, kind, |record| {

@@ -55,8 +55,7 @@ pub async fn evict(region: &Region, group: &str, name: &str) -> ArmResult<Reply>
     let (key, cluster, vm) =
         found.ok_or_else(|| ArmError::no_resource("Microsoft.Compute/virtualMachines", name, group))?;
     if !cluster.pool(&vm.pool).is_some_and(|record| record.pool.is_spot()) {
-        let message = format!("{name} is not a spot VM: it is never evicted.");
-        return Err(ArmError::conflict("OperationNotAllowed", message));
+        return Err(ArmError::not_allowed_now(format!("{name} is not a spot VM: it is never evicted.")));
     }
     let lose = |cluster: &mut Cluster| lose_machines(region, cluster, &vm.pool, &[&vm.name]);
     region.begin_on_pool(&key, &vm.pool, OperationKind::Autoscale, lose).await?;

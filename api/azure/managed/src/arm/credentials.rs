@@ -20,10 +20,8 @@ fn kubeconfig(region: &Region, cluster: &Cluster, role: &str) -> ArmResult<Strin
         return Err(ArmError::bad("BadRequest", message));
     }
     let stored = || region.host.stored_credentials(&cluster.uid).filter(|_| cluster.stopped);
-    let credentials = region.host.credentials(&cluster.uid).or_else(stored).ok_or_else(|| {
-        let message = format!("The control plane of {} is not running.", cluster.name);
-        ArmError::conflict("OperationNotAllowed", message)
-    })?;
+    let not_running = || ArmError::not_allowed_now(format!("The control plane of {} is not running.", cluster.name));
+    let credentials = region.host.credentials(&cluster.uid).or_else(stored).ok_or_else(not_running)?;
     let write = if is_static { cluster::kubeconfig } else { cluster::entra_kubeconfig };
     Ok(STANDARD.encode(write(cluster, &credentials, role)))
 }

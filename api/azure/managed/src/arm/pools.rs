@@ -92,10 +92,7 @@ pub async fn one(
 
 fn with_pool(cluster: &mut Cluster, name: &str, change: impl FnOnce(&mut PoolRecord)) -> ArmResult<()> {
     let record = cluster.pools.iter_mut().find(|record| record.pool.name == name && !record.deleting);
-    let record =
-        record.ok_or_else(|| ArmError::conflict("OperationNotAllowed", format!("Agent pool {name} is gone.")))?;
-    change(record);
-    Ok(())
+    record.map(change).ok_or_else(|| ArmError::not_allowed_now(format!("Agent pool {name} is gone.")))
 }
 
 /// Begins an operation on a pool. `change` is a trait object, so that this is compiled once.

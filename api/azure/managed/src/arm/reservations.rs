@@ -21,7 +21,7 @@ pub async fn route(region: &std::sync::Arc<Region>, request: &Request) -> ArmRes
         Method::PUT => put(region, request, name).await,
         // What is bought is paid for to its end.
         Method::GET | Method::HEAD => generic::one(region, request).await,
-        _ => Err(ArmError::bad("OperationNotAllowed", "A reservation cannot be returned here.")),
+        _ => Err(ArmError::not_allowed("A reservation cannot be returned here.")),
     }
 }
 

@@ -36,7 +36,7 @@ pub async fn route(region: &std::sync::Arc<Region>, request: &Request, group: &s
         Some(set) if is_get && path.len() == 1 => Ok(Reply::ok(set)),
         Some(_) => {
             let message = "The scale set of an agent pool can only be read. Use the agent pool and its machines.";
-            Err(ArmError::bad("OperationNotAllowed", message))
+            Err(ArmError::not_allowed(message))
         }
         None => generic::one(region, request).await,
     }

@@ -33,7 +33,7 @@ pub async fn generate(region: &Region, request: &Request, action: &ResourceId) -
     let without_key = |resource: Option<&serde_json::Value>| match resource {
         None => Err(ArmError::no_resource(&id.kind(), id.name(), id.group.as_deref().unwrap_or_default())),
         Some(found) if SshPublicKeyProperties::of_resource(found).public_key().is_empty() => Ok(found.clone()),
-        Some(_) => Err(ArmError::conflict("OperationNotAllowed", "The resource has a public key already.")),
+        Some(_) => Err(ArmError::not_allowed_now("The resource has a public key already.")),
     };
     without_key(region.resource(&id.text).as_ref())?;
 

@@ -87,7 +87,7 @@ impl Cluster {
     /// Refuses a request for a pool of the service.
     pub(crate) fn check_user_pool(&self, name: &str) -> ArmResult<()> {
         match self.pool(name).filter(|record| record.owner != PoolOwner::User) {
-            Some(_) => Err(ArmError::bad("OperationNotAllowed", format!("The service manages the agent pool {name}."))),
+            Some(_) => Err(ArmError::not_allowed(format!("The service manages the agent pool {name}."))),
             None => Ok(()),
         }
     }

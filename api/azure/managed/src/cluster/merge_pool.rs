@@ -31,7 +31,7 @@ impl Cluster {
     ) -> ArmResult<()> {
         let before = self.pools.iter().find(|record| record.pool.name == name).cloned();
         if before.as_ref().is_some_and(|record| record.deleting) {
-            return Err(ArmError::conflict("OperationNotAllowed", format!("Agent pool {name} is being deleted.")));
+            return Err(ArmError::not_allowed_now(format!("Agent pool {name} is being deleted.")));
         }
         let earlier = before.as_ref().map(|record| &record.pool);
         let mut request = request.clone();
@@ -64,7 +64,7 @@ impl Cluster {
         pool::check_new_settings(&pool, earlier)?;
         if self.is_autoprovisioned() && pool.is_stopped() && !earlier.is_some_and(Pool::is_stopped) {
             let message = "The pools of a cluster with node autoprovisioning cannot be stopped. Scale them instead.";
-            return Err(ArmError::bad("OperationNotAllowed", message));
+            return Err(ArmError::not_allowed(message));
         }
         let has_grown = pool.count > earlier.map_or(0, |earlier| earlier.count);
         let current = before.as_ref().and_then(|record| Version::parse(&record.target_version));

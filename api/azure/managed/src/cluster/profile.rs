@@ -198,7 +198,7 @@ impl Provisioner for Cluster {
         let request = match present {
             Some(present) => json!({"count": present + count}),
             None if cluster.pool(&offer.pool).is_some() => {
-                return Err(ArmError::conflict("OperationNotAllowed", "A user's pool has this name."));
+                return Err(ArmError::not_allowed_now("A user's pool has this name."));
             }
             None => json!({
                 "count": count, "vmSize": offer.size, "enableAutoScaling": true, "minCount": 0, "maxCount": MAX_NODES,

@@ -346,7 +346,7 @@ pub fn target_version(pool: &Pool, current: Option<Version>, control_plane: Vers
 pub fn check_all<'a>(pools: impl IntoIterator<Item = &'a Pool>) -> ArmResult<()> {
     let mut pools = pools.into_iter().peekable();
     if pools.peek().is_none() {
-        return Err(ArmError::bad("OperationNotAllowed", "There has to be at least one agent pool."));
+        return Err(ArmError::not_allowed("There has to be at least one agent pool."));
     }
     if !pools.any(|pool| pool.is_system() && !pool.is_stopped()) {
         return Err(ArmError::bad("BadRequest", "Must define at least one system pool."));

@@ -87,7 +87,7 @@ impl Region {
         if has_new_real && before.is_some_and(|before| is_ahead(&before.uid)) {
             let message = "The clock of this cluster is ahead, and real nodes have the machine's clock. Add simulated \
                            VMs, or use a new cluster.";
-            return Err(ArmError::conflict("OperationNotAllowed", message));
+            return Err(ArmError::not_allowed_now(message));
         }
         if cluster.has_real_vms() && cluster.app_routing().is_some() {
             let message = "Application routing is not supported with real VMs, because no controller of it would route \

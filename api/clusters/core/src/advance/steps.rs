@@ -27,7 +27,7 @@ fn milliseconds(duration: Duration) -> u64 {
 }
 
 fn refused(cluster: &dyn Profile, why: &str) -> ClusterError {
-    ClusterError::conflict("OperationNotAllowed", format!("The clock of {} cannot advance: {why}.", cluster.name()))
+    ClusterError::not_allowed_now(format!("The clock of {} cannot advance: {why}.", cluster.name()))
 }
 
 /// Refuses a cluster whose clock cannot take a step.
@@ -60,7 +60,7 @@ impl<C: Stored> Fleet<C> {
     fn clock_host(&self) -> ClusterResult<&dyn ClockHost> {
         self.host
             .clock_host()
-            .ok_or_else(|| ClusterError::bad("OperationNotAllowed", "No clock of this region advances."))
+            .ok_or_else(|| ClusterError::not_allowed("No clock of this region advances."))
     }
 
     /// Begins to advance the clock of a cluster in the background.
@@ -134,7 +134,7 @@ impl<C: Stored> Stepper<C> {
     /// A new cluster may have taken the name.
     fn cluster(&self) -> ClusterResult<Arc<C>> {
         let cluster = self.fleet.clusters.get(&self.key).filter(|cluster| cluster.uid() == self.uid);
-        cluster.ok_or_else(|| ClusterError::conflict("OperationNotAllowed", "The cluster was deleted."))
+        cluster.ok_or_else(|| ClusterError::not_allowed_now("The cluster was deleted."))
     }
 
     async fn release(&mut self) -> ClusterResult<()> {

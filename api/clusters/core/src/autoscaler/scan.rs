@@ -190,7 +190,7 @@ impl<C: Stored> Scanner<C> {
                 removal::check_scaled(cluster, pool)?;
                 // The names of the VMs and the bounds are those of the record that was planned with.
                 if cluster.pool(pool) != planned.pool(pool) {
-                    return Err(ClusterError::conflict("OperationNotAllowed", "The pool has changed."));
+                    return Err(ClusterError::not_allowed_now("The pool has changed."));
                 }
                 cluster.pool_mut(pool).into_iter().for_each(|record| increase.apply(record));
                 self.fleet.provider()?.check_quota(&self.key, cluster)
@@ -215,7 +215,7 @@ impl<C: Stored> Scanner<C> {
         let pool = &offer.pool;
         let begun = self.fleet.begin_on_pool(&self.key, pool, OperationKind::Autoscale, |cluster| {
             let Some(provisioner) = cluster.provisioner().filter(|_| !cluster.is_stopped()) else {
-                return Err(ClusterError::conflict("OperationNotAllowed", "Node autoprovisioning has ended."));
+                return Err(ClusterError::not_allowed_now("Node autoprovisioning has ended."));
             };
             *cluster.pools_mut() = provisioner.pools_with(offer, count, now())?;
             self.fleet.provider()?.check_quota(&self.key, cluster)

@@ -109,7 +109,7 @@ impl Version {
             "Upgrading Kubernetes version {self} to {next} is not allowed. Available upgrades: [{}].",
             available.join(" ")
         );
-        Err(ClusterError::bad("OperationNotAllowed", message))
+        Err(ClusterError::not_allowed(message))
     }
 }
 

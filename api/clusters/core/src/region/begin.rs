@@ -21,7 +21,7 @@ pub(super) fn canceled() -> ClusterError {
 }
 
 fn gone() -> ClusterError {
-    ClusterError::conflict("OperationNotAllowed", "The cluster or its pool is gone.")
+    ClusterError::not_allowed_now("The cluster or its pool is gone.")
 }
 
 /// The operations that keep one on the whole cluster, or on this pool, from beginning.
@@ -58,7 +58,7 @@ impl<C: Stored> Fleet<C> {
                     "The deletion of the {} has failed. It can only be deleted again.",
                     cluster.terms().cluster
                 );
-                return Err(ClusterError::conflict("OperationNotAllowed", message));
+                return Err(ClusterError::not_allowed_now(message));
             }
             change(record)?;
             let cluster = record.as_mut().ok_or_else(gone)?;
@@ -197,7 +197,7 @@ impl<C: Stored> Fleet<C> {
             "Operation is not allowed because there's an in progress {kind} operation on {target}. Please wait for it \
              to finish before starting a new operation."
         );
-        ClusterError::conflict("OperationNotAllowed", message)
+        ClusterError::not_allowed_now(message)
     }
 
     /// Starts an operation whose target is no cluster. Returns its id.

@@ -22,7 +22,7 @@ impl<C: Stored> Fleet<C> {
     pub fn test_host(&self) -> ClusterResult<&dyn TestClusterHost> {
         self.host
             .test_host()
-            .ok_or_else(|| ClusterError::bad("OperationNotAllowed", "This region has no test clusters."))
+            .ok_or_else(|| ClusterError::not_allowed("This region has no test clusters."))
     }
 
     /// A client of a cluster, if its control plane runs.

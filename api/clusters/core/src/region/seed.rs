@@ -24,7 +24,7 @@ impl<C: Stored> Fleet<C> {
     /// # Errors
     /// If it keeps none.
     pub fn backup_host(&self) -> ClusterResult<&dyn BackupHost> {
-        self.host.backup_host().ok_or_else(|| ClusterError::bad("OperationNotAllowed", "This region keeps no backups."))
+        self.host.backup_host().ok_or_else(|| ClusterError::not_allowed("This region keeps no backups."))
     }
 
     /// Passes the data of a restore or a fork to the host. Comes before the start of the control plane.
@@ -40,7 +40,7 @@ impl<C: Stored> Fleet<C> {
                 let found = self.clusters.get(source).filter(|found| found.uid() == uid && !found.is_deleting());
                 if found.is_none_or(|found| found.is_stopped() && point.is_none()) {
                     let message = format!("The cluster {source} was stopped or deleted before it was copied.");
-                    return Err(ClusterError::conflict("OperationNotAllowed", message));
+                    return Err(ClusterError::not_allowed_now(message));
                 }
                 if point.is_none() {
                     self.wake(source).await?;

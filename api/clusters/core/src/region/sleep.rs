@@ -72,7 +72,7 @@ fn obstacle(cluster: &dyn Profile) -> Option<&'static str> {
 fn refused(cluster: &dyn Profile, why: &str) -> ClusterError {
     let mut message = format!("{} {} cannot sleep: {why}.", cluster.terms().cluster, cluster.name());
     message[..1].make_ascii_uppercase();
-    ClusterError::conflict("OperationNotAllowed", message)
+    ClusterError::not_allowed_now(message)
 }
 
 impl<C: Stored> Fleet<C> {
@@ -139,7 +139,7 @@ impl<C: Stored> Fleet<C> {
     pub fn sleep_host(&self) -> ClusterResult<&dyn SleepHost> {
         self.host
             .sleep_host()
-            .ok_or_else(|| ClusterError::bad("OperationNotAllowed", "No cluster of this region sleeps."))
+            .ok_or_else(|| ClusterError::not_allowed("No cluster of this region sleeps."))
     }
 
     /// Waits for the end of a cluster's transition, and keeps others from beginning. Returns its record then.

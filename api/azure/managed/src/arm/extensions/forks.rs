@@ -108,8 +108,7 @@ pub async fn fork(region: &Arc<Region>, request: &Request, source: &Cluster) -> 
     let new = NewCluster::check(region, request, resource_group.as_deref().unwrap_or(&source.group), &name)?;
     region.backup_host()?;
     if source.deleting || source.version.is_empty() {
-        let message = format!("Managed cluster {} is being created or deleted.", source.name);
-        return Err(ArmError::conflict("OperationNotAllowed", message));
+        return Err(ArmError::not_allowed_now(format!("Managed cluster {} is being created or deleted.", source.name)));
     }
 
     let point = body::restore_point(backup, time)?;

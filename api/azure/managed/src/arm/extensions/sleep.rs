@@ -48,7 +48,7 @@ pub async fn set_policy(region: &Region, request: &Request, cluster: &Cluster) -
     region.sleep_host()?;
     let policy: SleepPolicy = body::properties(request, &["asleepSince", "wakeTime"])?;
     if policy.idle_timeout.is_some() && cluster.has_real_vms() {
-        return Err(ArmError::conflict("OperationNotAllowed", "A cluster with real VMs cannot sleep."));
+        return Err(ArmError::not_allowed_now("A cluster with real VMs cannot sleep."));
     }
     let timeout = policy.idle_timeout.map(|text| body::duration("idleTimeout", &text, SECOND..=YEAR)).transpose()?;
     let timeout = timeout.and_then(|timeout| u64::try_from(timeout.as_millis()).ok());

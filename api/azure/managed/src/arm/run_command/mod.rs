@@ -25,7 +25,7 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
     if !cluster.allows_run_command() {
         let message =
             "Run command is disabled for this cluster. Set apiServerAccessProfile.disableRunCommand to false.";
-        return Err(ArmError::bad("OperationNotAllowed", message));
+        return Err(ArmError::not_allowed(message));
     }
 
     let body = RunCommandRequest::from(request.json()?);
@@ -39,7 +39,7 @@ pub async fn run(region: &Region, request: &Request, cluster: &Cluster) -> ArmRe
     }
     check_running(Some(cluster))?;
     if !region.has_entra(cluster) && !cluster.has_local_accounts() {
-        return Err(ArmError::bad("OperationNotAllowed", "The cluster has neither local accounts nor Entra ID login."));
+        return Err(ArmError::not_allowed("The cluster has neither local accounts nor Entra ID login."));
     }
 
     let started = now_text();

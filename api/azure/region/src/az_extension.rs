@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use kelson_common::file::replace_private;
+use kelson_common::file::{unless_absent, replace_private};
 
 /// Its files, in the layout of an installed wheel.
 const FILES: [(&str, &str); 3] = [
@@ -25,10 +25,7 @@ pub fn install_az_extension(configuration: &Path) -> io::Result<()> {
         return Ok(());
     }
     for index in INDEXES {
-        match std::fs::remove_file(configuration.join(index)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        unless_absent(std::fs::remove_file(configuration.join(index)))?;
     }
     for (name, text) in FILES {
         let path = folder.join(name);

@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kelson_commands::region::Clusters;
 use kelson_common::file::unless_absent;
-use kelson_objects::{List, json_object};
+use kelson_objects::Object;
+use kelson_objects::documents::PartialObjectMetadataList;
 use kelson_vm::RealNodes;
-use serde_json::Value;
 use tokio::time::timeout;
 
 /// The resources that say why a pod does not run.
@@ -22,16 +22,6 @@ const PAGE: &str = "500";
 /// Longest wait for one response of the API server or of containerd.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-#[json_object]
-struct Page {
-    metadata: PageMetadata,
-    items: List<Value>,
-}
-
-#[json_object]
-struct PageMetadata {
-    r#continue: String,
-}
 
 /// Writes the logs of a cluster into a folder, in place of files with the same names.
 pub async fn export(clusters: &Clusters<'_>, name: &str, target: &Path) -> Result<()> {
@@ -96,8 +86,8 @@ async fn export_objects(clusters: &Clusters<'_>, name: &str, target: &Path) -> R
         let mut next = Some(String::new());
         while let Some(token) = next {
             let listed = timeout(TIMEOUT, client.get_path(&path, &[("limit", PAGE), ("continue", &token)])).await;
-            let page: Page = listed.context("the API server does not answer")??;
-            page.items().iter().try_for_each(|object| writeln!(file, "{object}"))?;
+            let page: PartialObjectMetadataList = listed.context("the API server does not answer")??;
+            page.items().iter().try_for_each(|object| writeln!(file, "{}", object.json()))?;
             next = Some(page.metadata().r#continue().to_owned()).filter(|token| !token.is_empty());
         }
         file.flush()?;

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use kelson_common::file::replace_private;
 use serde::{Deserialize, Serialize};
+
+use crate::backup::files::write_json;
 
 /// Name of the file in the cluster's folder.
 const FILE: &str = "members.json";
@@ -67,8 +68,7 @@ impl MemberList {
     /// # Errors
     /// If it cannot be written.
     pub fn save(&self, folder: &Path) -> Result<()> {
-        let path = folder.join(FILE);
-        replace_private(&path, serde_json::to_vec(self)?).with_context(|| format!("cannot write {}", path.display()))
+        write_json(&folder.join(FILE), self)
     }
 
     /// Adds members until there are `count`. Returns whether there are new ones.

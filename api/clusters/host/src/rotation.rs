@@ -14,6 +14,7 @@ use kelson_common::failpoint;
 use kelson_common::file::{sync_parent, unless_absent};
 use kelson_wire::store::{ListOptions, Store, Written};
 
+use crate::backup::files::read_json;
 use crate::files::secret_file;
 use crate::processes::control_plane;
 use crate::scratch::ScratchFolder;
@@ -28,14 +29,6 @@ const PREVIOUS_KEY: &str = "pki/sa-previous.key";
 const TOKENS_DELETED: &str = "/kelson/rotations/bootstrap-tokens";
 const BOOTSTRAP_TOKENS: &str = "/registry/secrets/kube-system/bootstrap-token-";
 
-/// The rotations that a cluster has had.
-fn done(folder: &Path) -> Result<Rotations> {
-    let read = || {
-        Ok(unless_absent(std::fs::read(folder.join(DONE)))?.map(|text| serde_json::from_slice(&text)).transpose()?)
-    };
-    let done: Result<Option<Rotations>> = read();
-    Ok(done.with_context(|| format!("cannot read {}", folder.join(DONE).display()))?.unwrap_or_default())
-}
 
 /// New keys that are not in use yet.
 pub struct StagedRotation {
@@ -47,7 +40,7 @@ pub struct StagedRotation {
 impl StagedRotation {
     /// Makes the keys of the rotations that are still to be done, if there are any. The cluster can run meanwhile.
     pub async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile) -> Result<Option<Self>> {
-        let done = done(folder)?;
+        let done: Rotations = read_json(&folder.join(DONE))?.unwrap_or_default();
         if done == wanted.rotations {
             return Ok(None);
         }

@@ -3,21 +3,17 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use kelson_objects::documents::VersionInfo;
 use anyhow::{Context, Result, ensure};
 use kelson_clusters::cluster::version::Version;
 use kelson_commands::region::Clusters;
 use kelson_kube::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, UpgradeReport};
-use kelson_objects::json_object;
 use kelson_process::progress::during;
 use kelson_wire::kube::{Client, Https, Kubeconfig};
 use serde::Serialize;
 
 use crate::member_list::MemberList;
 
-#[json_object]
-struct ServerVersion {
-    git_version: String,
-}
 
 /// The findings for an upgrade.
 #[derive(Serialize)]
@@ -32,11 +28,11 @@ pub struct DryRun {
 /// Checks an upgrade to the version `wanted`, or to the next one.
 pub async fn dry_run(clusters: &Clusters<'_>, name: &str, wanted: Option<&str>) -> Result<DryRun> {
     let client = clusters.access(name).await?.client();
-    let version = client.get_path::<ServerVersion>("/version", &[]).await;
+    let version = client.get_path::<VersionInfo>("/version", &[]).await;
     let start = clusters.command(&format!("start {name}"));
     let version = version.with_context(|| format!("{name} must run for the check: `{start}`"))?;
-    let current = version.git_version().trim_start_matches('v').split('+').next().and_then(Version::parse);
-    let current = current.context("the cluster names no version")?;
+    let current = version.git_version().and_then(|text| text.trim_start_matches('v').split('+').next());
+    let current = current.and_then(Version::parse).context("the cluster names no version")?;
     let target = target_version(current, wanted)?;
 
     // All patches of a minor version behave alike.

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use kelson_wire::kube::{Gvr, Client, PatchKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::yaml;
 use kelson_objects::core::{Pod, Secret};
 use kelson_objects::json_object;
-use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
@@ -19,7 +19,7 @@ use super::request::{Reply, Request};
 use super::vaults::read_secret;
 use super::workload_identity::service_account;
 use crate::cluster::kubernetes::failed;
-use crate::cluster::secrets_store::{CLASSES, DRIVERS};
+use crate::cluster::secrets_store::CLASSES;
 use crate::cluster::{Cluster, SECRETS_STORE_DRIVER};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
@@ -59,7 +59,7 @@ pub async fn mount(region: &Region, request: &Request, uid: &str) -> ArmResult<R
     let body = MountRequest::from(request.json()?);
     if cluster.secrets_store().is_none() {
         // A driver that the user has installed is simulated like any other: its volumes are empty.
-        return match client.get::<IgnoredAny>(&DRIVERS, "", SECRETS_STORE_DRIVER).await {
+        return match client.get::<IgnoredAny>(&Gvr::CSI_DRIVERS, "", SECRETS_STORE_DRIVER).await {
             Ok(_) => Ok(Reply::ok(json!({"files": {}}))),
             Err(error) if error.is_not_found() => Err(mount_failed(format!(
                 "driver name {SECRETS_STORE_DRIVER} not found in the list of registered CSI drivers"

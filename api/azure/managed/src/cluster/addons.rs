@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Cluster;
 use super::documents::ManagedClusterProperties;
 
-pub use kelson_clusters::cluster::objects::{BUDGETS, NAMESPACE, PROVISIONERS, cluster_scoped, namespaced};
+pub use kelson_clusters::cluster::objects::{NAMESPACE, PROVISIONERS, cluster_scoped, namespaced};
 
 /// What kube-proxy requests of each Linux node.
 pub const KUBE_PROXY_MILLICORES: i64 = 100;
@@ -20,7 +20,6 @@ pub const MANAGED_LABEL: &str = "addonmanager.kubernetes.io/mode";
 /// Name of the webhook configuration of workload identity.
 pub const WEBHOOK: &str = "azure-wi-webhook-mutating-webhook-configuration";
 
-pub const STORAGE_CLASSES: Gvr = cluster_scoped("storage.k8s.io", "storageclasses", "StorageClass");
 pub const WEBHOOKS: Gvr =
     cluster_scoped("admissionregistration.k8s.io", "mutatingwebhookconfigurations", "MutatingWebhookConfiguration");
 
@@ -98,7 +97,7 @@ pub fn storage_classes(cluster: &Cluster, are_on: bool) -> Vec<SystemObject> {
             if *name == "default" {
                 class.metadata_mut().annotations_mut().insert(DEFAULT_CLASS, "true");
             }
-            objects.push(object(STORAGE_CLASSES, name, false, class.into()));
+            objects.push(object(Gvr::STORAGE_CLASSES, name, false, class.into()));
         }
     }
     objects

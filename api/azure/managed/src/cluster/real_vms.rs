@@ -10,7 +10,7 @@ use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
 use super::Cluster;
-use super::addons::{BUDGETS, NAMESPACE, SystemObject, cluster_scoped, object};
+use super::addons::{NAMESPACE, SystemObject, cluster_scoped, object};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{NODE_SUBNET, REAL_LABEL, parse_taint};
 
@@ -148,7 +148,7 @@ fn reader(name: &str, account: &str, resources: &[(&str, &[&str])]) -> [SystemOb
         "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": NAMESPACE}],
     });
     [
-        object(cluster_scoped(RBAC, "clusterroles", "ClusterRole"), name, false, role),
+        object(Gvr::CLUSTER_ROLES, name, false, role),
         object(cluster_scoped(RBAC, "clusterrolebindings", "ClusterRoleBinding"), name, false, binding),
     ]
 }
@@ -174,7 +174,7 @@ fn dns_objects(has_simulated: bool) -> [SystemObject; 5] {
         object(Gvr::CONFIG_MAPS, "coredns", false, json!({"data": {"Corefile": COREFILE}})),
         role,
         binding,
-        object(BUDGETS, "coredns-pdb", true, json!({"spec": budget})),
+        object(Gvr::DISRUPTION_BUDGETS, "coredns-pdb", true, json!({"spec": budget})),
     ]
 }
 

@@ -7,16 +7,12 @@ use kelson_objects::{Object, json_object};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
-use super::Cluster;
-use super::SECRETS_STORE_DRIVER;
-use super::addons::{SystemObject, cluster_scoped, namespaced, object};
+use super::{Cluster, SECRETS_STORE_DRIVER};
+use super::addons::{SystemObject, namespaced, object};
 use super::documents::{AddonProfile, ManagedClusterProperties};
 
 const GROUP: &str = "secrets-store.csi.x-k8s.io";
 pub(crate) const CLASSES: Gvr = namespaced(GROUP, "secretproviderclasses", "SecretProviderClass");
-pub(crate) const DRIVERS: Gvr = cluster_scoped("storage.k8s.io", "csidrivers", "CSIDriver");
-const DEFINITIONS: Gvr =
-    cluster_scoped("apiextensions.k8s.io", "customresourcedefinitions", "CustomResourceDefinition");
 /// Default and shortest time between two reads of mounted secrets.
 const ROTATION: Duration = Duration::from_secs(120);
 const MIN_ROTATION: Duration = Duration::from_secs(1);
@@ -60,14 +56,14 @@ pub(crate) fn definition() -> SystemObject {
     let version = json!({"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}});
     let names = json!({"kind": CLASSES.kind, "plural": CLASSES.resource});
     let spec = json!({"group": GROUP, "scope": "Namespaced", "names": names, "versions": [version]});
-    object(DEFINITIONS, &format!("{}.{GROUP}", CLASSES.resource), false, json!({"spec": spec}))
+    object(Gvr::CUSTOM_RESOURCE_DEFINITIONS, &format!("{}.{GROUP}", CLASSES.resource), false, json!({"spec": spec}))
 }
 
 /// What exists while the add-on is on. The pods are simulated: the region and the simulated nodes do their work.
 pub(crate) fn objects() -> Vec<SystemObject> {
     let driver = json!({"attachRequired": false, "podInfoOnMount": true, "volumeLifecycleModes": ["Ephemeral"]});
     vec![
-        object(DRIVERS, SECRETS_STORE_DRIVER, false, json!({"spec": driver})),
+        object(Gvr::CSI_DRIVERS, SECRETS_STORE_DRIVER, false, json!({"spec": driver})),
         daemon_set("secrets-store-csi-driver", "secrets-store/driver:v1.5.4"),
         daemon_set("secrets-store-provider-azure", "secrets-store/provider-azure:v1.7.2"),
     ]

@@ -1,16 +1,16 @@
 //! The control plane of a cluster, and the objects that the region keeps in it.
 
+use kelson_wire::kube::{Gvr, ApiError, Client, PatchKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_clusters::region::{ReviewService, host_failed};
 use kelson_objects::documents::PartialObjectMetadata;
-use kelson_wire::kube::{ApiError, Client, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::Region;
-use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, STORAGE_CLASSES, SystemObject, WEBHOOK, WEBHOOKS};
+use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, SystemObject, WEBHOOK, WEBHOOKS};
 use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::cluster::{Cluster, app_routing, node_guard, real_vms, safeguards, secrets_store};
 use crate::error::ArmResult;
@@ -49,7 +49,7 @@ impl Region {
                     // The class of the simulated driver gives way.
                     let patch = json!({"metadata": {"annotations": {DEFAULT_CLASS: "false"}}});
                     let patched =
-                        client.patch::<IgnoredAny>(&STORAGE_CLASSES, "", "standard", "", PatchKind::Merge, &patch);
+                        client.patch::<IgnoredAny>(&Gvr::STORAGE_CLASSES, "", "standard", "", PatchKind::Merge, &patch);
                     return unless_absent(patched.await);
                 }
                 Ok(())

@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use kelson_objects::{Object, apps, core};
+use serde::Deserialize;
+use kelson_objects::{Object, apps, core, json_view};
 use kelson_scheduler::DEFAULT_SCHEDULER;
 use kelson_scheduler::simulation::{self, NodeSpec, SimulatedPod};
-use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr, LabelSelector, ListParams, ObjectMeta, timestamp};
-use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use serde_json::value::RawValue;
@@ -71,46 +70,42 @@ pub struct Pod {
     pub scheduling: SimulatedPod,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[json_view]
 struct PodFields {
     metadata: ObjectMeta,
     spec: PodSpec,
     status: PodStatus,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[json_view]
+#[derive(Debug)]
 pub struct PodSpec {
     pub node_name: String,
     pub priority: i32,
     scheduler_name: String,
     termination_grace_period_seconds: Option<i64>,
-    #[serde(deserialize_with = "null_default")]
     scheduling_gates: Vec<IgnoredAny>,
-    #[serde(deserialize_with = "null_default")]
     volumes: Vec<Volume>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[json_view]
+#[derive(Debug)]
 struct Volume {
     name: String,
     host_path: Option<IgnoredAny>,
     empty_dir: Option<core::EmptyDirVolumeSource>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[json_view]
+#[derive(Debug)]
 pub struct PodStatus {
     phase: String,
     pub nominated_node_name: String,
-    #[serde(deserialize_with = "null_default")]
     conditions: Vec<PodCondition>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
+#[json_view]
+#[derive(Debug)]
 struct PodCondition {
     r#type: String,
     reason: String,
@@ -265,23 +260,20 @@ impl DaemonSet {
 }
 
 /// A PodDisruptionBudget.
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[json_view]
 pub struct Budget {
     metadata: ObjectMeta,
     spec: BudgetSpec,
     pub status: BudgetStatus,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[json_view]
 struct BudgetSpec {
     /// An empty selector covers all pods of the namespace, a missing one none.
     selector: Option<LabelSelector>,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[json_view]
 pub struct BudgetStatus {
     pub disruptions_allowed: i32,
 }

@@ -12,18 +12,12 @@ use super::expander::Priorities;
 use super::objects::{self, Budget, DaemonSet, Node, Pod};
 use super::profile::{AutoscalerProfile, Expander};
 use crate::cluster::kubernetes::failed;
-use crate::cluster::objects::{BUDGETS, namespaced};
 use crate::error::ClusterResult;
 use crate::pool::{NodePhase, NodeVm};
 use crate::profile::Profile;
 
 /// The controllers that are known to replace an evicted pod.
-pub const CONTROLLERS: [Gvr; 4] = [
-    namespaced("", "replicationcontrollers", "ReplicationController"),
-    namespaced("apps", "replicasets", "ReplicaSet"),
-    namespaced("apps", "statefulsets", "StatefulSet"),
-    namespaced("batch", "jobs", "Job"),
-];
+pub const CONTROLLERS: [Gvr; 4] = [Gvr::REPLICATION_CONTROLLERS, Gvr::REPLICA_SETS, Gvr::STATEFUL_SETS, Gvr::JOBS];
 
 #[derive(Deserialize)]
 struct Named {
@@ -96,7 +90,7 @@ impl Observation {
     /// Reads the other objects that decisions depend on.
     pub async fn read_workloads(&mut self, client: &Client) -> ClusterResult<()> {
         self.simulation = Simulation::load(client).await.map_err(failed)?;
-        self.budgets = objects::list(client, &BUDGETS, "", |text| serde_json::from_str(text)).await?;
+        self.budgets = objects::list(client, &Gvr::DISRUPTION_BUDGETS, "", |text| serde_json::from_str(text)).await?;
         self.daemon_sets = objects::list(client, &Gvr::DAEMON_SETS, "", DaemonSet::decode).await?;
 
         self.controllers = self.daemon_sets.iter().map(|set| ("DaemonSet".into(), set.metadata.key())).collect();

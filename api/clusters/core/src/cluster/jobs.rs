@@ -1,21 +1,19 @@
 //! What Jobs and CronJobs mean for a cluster that is about to sleep.
 
+use kelson_objects::json_view;
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
 use kelson_objects::batch::{CronJob, JobStatus};
 use kelson_wire::kube::{Gvr, ListParams, timestamp};
-use serde::Deserialize;
 
 use super::kubernetes::{Kubernetes, failed};
 use crate::error::ClusterResult;
 
-const CRON_JOBS: Gvr = Gvr { group: "batch", version: "v1", resource: "cronjobs", kind: "CronJob", namespaced: true };
 /// Time for which a missed run counts as about to start, in seconds. After that its controller has left it out.
 const LATE: i64 = 60;
 
 /// All Jobs of a cluster are polled, so they are not parsed as trees.
-#[derive(Default, Deserialize)]
-#[serde(default)]
+#[json_view]
 struct Job {
     status: JobStatus,
 }
@@ -29,7 +27,7 @@ impl Kubernetes {
 
     /// The first run of a CronJob that has not started yet. Times are seconds since 1970.
     pub(crate) async fn next_cron_run(&self, now: i64) -> ClusterResult<Option<i64>> {
-        let all = self.client.list::<CronJob>(&CRON_JOBS, "", &ListParams::default()).await.map_err(failed)?;
+        let all = self.client.list::<CronJob>(&Gvr::CRON_JOBS, "", &ListParams::default()).await.map_err(failed)?;
         Ok(all.items.iter().filter_map(|cron_job| next_run(cron_job, now)).min())
     }
 }

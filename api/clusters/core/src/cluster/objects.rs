@@ -3,7 +3,6 @@
 use kelson_wire::kube::Gvr;
 
 pub const NAMESPACE: &str = "kube-system";
-pub const BUDGETS: Gvr = namespaced("policy", "poddisruptionbudgets", "PodDisruptionBudget");
 /// The CSI drivers of AKS. The simulated driver of a cluster serves their storage classes.
 pub const PROVISIONERS: [&str; 3] = ["disk.csi.azure.com", "file.csi.azure.com", "blob.csi.azure.com"];
 /// Name of the CSI driver whose volumes hold the secrets of key vaults.

@@ -25,7 +25,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::ingest::{AuditEvent, Cluster, ContainerLine};
 use super::inventory::requests;
 use super::{LogStore, LogStoreError, Record, Retention};
-use crate::cluster::objects::cluster_scoped;
 use kelson_tables::{Ticks, parse_datetime};
 
 /// Pause between two looks at log files.
@@ -47,7 +46,6 @@ const POSITION_FILE: &str = "position";
 /// Most reads of [`MAX_READ`] from each file after a cluster has ended.
 const MAX_LAST_READS: usize = 64;
 
-const VOLUMES: Gvr = cluster_scoped("", "persistentvolumes", "PersistentVolume");
 
 /// Modules of the control plane and the components that they are.
 const CATEGORIES: &[(&str, &str)] = &[
@@ -402,7 +400,7 @@ async fn inventory(client: &Client, cluster: &Cluster, store: &LogStore) -> usiz
     };
     each(client, Gvr::NODES, store, &mut node_rows).await;
     each(client, Gvr::DEPLOYMENTS, store, &mut |deployment| vec![cluster.deployment(time, deployment)]).await;
-    each(client, VOLUMES, store, &mut |volume| vec![cluster.volume(time, volume)]).await;
+    each(client, Gvr::VOLUMES, store, &mut |volume| vec![cluster.volume(time, volume)]).await;
     pods
 }
 

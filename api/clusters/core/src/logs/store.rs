@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kelson_common::file::unless_absent;
 use kelson_common::clock::ClockFile;
 use kelson_common::sort;
 
@@ -255,10 +256,7 @@ impl Files {
 
     fn remove(&mut self, position: usize) -> std::io::Result<()> {
         let segment = self.segments.remove(position);
-        match std::fs::remove_file(&segment.path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        unless_absent(std::fs::remove_file(&segment.path)).map(drop)
     }
 }
 

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use kelson_common::file::unless_absent;
 use anyhow::Result;
 use kelson_clusters::cluster::AuthorizedRanges;
 use kelson_clusters::logs::LogFolders;
@@ -356,12 +357,9 @@ impl Host for Machine {
         // The folder lists what is left of real VMs.
         self.real_vms.stop(&folder).await.map_err(failed)?;
         let ports = MemberList::load(&folder).unwrap_or_default();
-        match std::fs::remove_dir_all(&folder) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(HostError(format!("cannot delete {}: {error}", folder.display())));
-            }
-            _ => self.ports.release(ports.ports()),
-        }
+        let removed = unless_absent(std::fs::remove_dir_all(&folder));
+        removed.map_err(|error| HostError(format!("cannot delete {}: {error}", folder.display())))?;
+        self.ports.release(ports.ports());
         self.clocks.lock().remove(uid);
         Ok(())
     }

@@ -12,13 +12,13 @@ use tokio::time::{Instant, sleep};
 
 /// What a stack consists of, in the order in which it is removed.
 pub const KINDS: &[Gvr] = &[
-    gvr("networking.k8s.io", "v1", "ingresses", "Ingress"),
-    gvr("networking.k8s.io", "v1", "networkpolicies", "NetworkPolicy"),
+    Gvr { group: "networking.k8s.io", version: "v1", resource: "ingresses", kind: "Ingress", namespaced: true },
+    Gvr::NETWORK_POLICIES,
     Gvr::DEPLOYMENTS,
     Gvr::DAEMON_SETS,
     Gvr::JOBS,
     Gvr::SERVICES,
-    gvr("", "v1", "persistentvolumeclaims", "PersistentVolumeClaim"),
+    Gvr::VOLUME_CLAIMS,
     Gvr::CONFIG_MAPS,
     Gvr::SECRETS,
 ];
@@ -29,9 +29,6 @@ const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
-const fn gvr(group: &'static str, version: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
-    Gvr { group, version, resource, kind, namespaced: true }
-}
 
 /// Selects the objects of a stack.
 pub fn of_stack(stack: &str) -> ListParams {

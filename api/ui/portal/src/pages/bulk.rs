@@ -5,6 +5,7 @@ use http::Method;
 use kelson_wire::kube::ObjectKey;
 use maud::{Markup, html};
 
+use super::parts::landmark_grid;
 use super::object::dependents;
 use crate::actions;
 use crate::any_object::AnyObject;
@@ -182,15 +183,11 @@ async fn change(request: &Request, resource: &Resource, action: &str, key: &str,
 
 fn outcome(resource: &Resource, all: usize, failed: &[(String, String)]) -> Markup {
     let names: Vec<&str> = failed.iter().map(|(key, _)| key.as_str()).collect();
+    let rows = html! { @for (key, why) in failed { tr { td { a href=(object_url(resource, key)) { (key) } } td.why { (why) } } } };
     html! {
         h1 { (number(all - failed.len())) " of " (number(all)) " done" }
         p.notice.err role="alert" { "✕ Not done: " (named(&names)) }
-        div.scroll tabindex="0" role="region" aria-label="What failed" {
-            table.grid {
-                thead { tr { th scope="col" { "Name" } th scope="col" { "Why" } } }
-                tbody { @for (key, why) in failed { tr { td { a href=(object_url(resource, key)) { (key) } } td.why { (why) } } } }
-            }
-        }
+        (landmark_grid("What failed", &[("Name", ""), ("Why", "")], &rows))
         p { a.button href=(resource.list_url()) { "Back to the list" } }
     }
 }

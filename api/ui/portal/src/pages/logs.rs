@@ -5,6 +5,7 @@ use kelson_wire::kube::ApiError;
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::parts::landmark_grid;
 use super::chart;
 use crate::api::Api;
 use crate::format::{count, number, plain, spreadsheet_text};
@@ -128,21 +129,19 @@ pub async fn page(call: &Call, api: &Api, clusters: Option<&[&str]>) -> Result<R
 
 fn shown(call: &Call, answer: &LogTable) -> Markup {
     let is_number = |column: &LogColumn| matches!(column.kind.as_str(), "int" | "long" | "real" | "decimal");
+    let columns: Vec<(&str, &str)> =
+        answer.columns.iter().map(|column| (column.name.as_str(), if is_number(column) { "n" } else { "" })).collect();
+    let rows = html! { @for row in answer.rows.iter().take(MAX_ROWS) { tr {
+        @for (value, column) in row.iter().zip(&answer.columns) {
+            td class=(if is_number(column) { "n" } else { "cell" }) { (cell(time::now(), value, column)) }
+        }
+    } } };
     html! {
         @if answer.rows.is_empty() { p.empty { "The query returned no rows." @if !call.query.get("span").is_empty() { " Try a longer time." } } }
         @else {
             @if let Some(series) = chart::read(answer) { (chart::draw(&series, chart::short)) }
             p.sub { (count(answer.rows.len(), "row")) @if answer.rows.len() > MAX_ROWS { ", the first " (number(MAX_ROWS)) " are shown" } }
-            div.scroll tabindex="0" role="region" aria-label="Rows" {
-                table.grid {
-                    thead { tr { @for column in &answer.columns { th scope="col" class=[is_number(column).then_some("n")] { (column.name) } } } }
-                    tbody { @for row in answer.rows.iter().take(MAX_ROWS) { tr {
-                        @for (value, column) in row.iter().zip(&answer.columns) {
-                            td class=(if is_number(column) { "n" } else { "cell" }) { (cell(time::now(), value, column)) }
-                        }
-                    } } }
-                }
-            }
+            (landmark_grid("Rows", &columns, &rows))
         }
     }
 }

@@ -4,8 +4,17 @@ use maud::{Markup, html};
 
 /// A table with these columns, each a name and a class; numeric ones have the class `n`.
 pub fn grid(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+    grid_with_role("group", label, columns, rows)
+}
+
+/// A [`grid`] that screen readers list among the landmarks of the page.
+pub fn landmark_grid(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+    grid_with_role("region", label, columns, rows)
+}
+
+fn grid_with_role(role: &str, label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
     html! {
-        div.scroll tabindex="0" role="group" aria-label=(label) {
+        div.scroll tabindex="0" role=(role) aria-label=(label) {
             table.grid {
                 thead { tr { @for (name, class) in columns { th scope="col" class=[(!class.is_empty()).then_some(class)] { (name) } } } }
                 tbody { (rows) }

@@ -8,6 +8,7 @@ use kelson_wire::store::{Change, ListOptions, Object, Store, StoreError};
 use maud::{Markup, html};
 use serde_json::Value;
 
+use super::parts::landmark_grid;
 use super::object::rollout::comparison;
 use crate::format::number;
 use crate::query::Query;
@@ -62,6 +63,15 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     let prefix = request.query.get_or("prefix", "/");
     let (entries, is_cut) = entries(&*access.store, prefix).await?;
     let (_, revision) = access.store.count(Bytes::copy_from_slice(prefix.as_bytes())).await?;
+    let rows = html! { @for entry in &entries {
+        @let name = entry.path.strip_prefix(prefix).unwrap_or(&entry.path);
+        tr data-key=(entry.path) {
+            td { a href=(entry.url()) { (name) } }
+            td.n { @if let Some(keys) = entry.keys { (number(keys.max(0) as usize)) } }
+            td.n { @if entry.keys.is_none() { (number(entry.bytes)) } }
+            td.n { @if entry.keys.is_none() { (entry.revision) } }
+        }
+    } };
     let body = html! {
         h1 { "Store" }
         p.sub { "Revision " (number(revision.max(0) as usize)) }
@@ -72,20 +82,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
             input #filter type="search" name="prefix" value=(prefix) aria-label="Prefix of keys" autocomplete="off" spellcheck="false";
             button type="submit" { "Show" }
         }
-        div.scroll tabindex="0" role="region" aria-label="Keys" {
-            table.grid {
-                thead { tr { th scope="col" { "Key" } th.n scope="col" { "Keys" } th.n scope="col" { "Bytes" } th.n scope="col" { "Revision" } } }
-                tbody { @for entry in &entries {
-                    @let name = entry.path.strip_prefix(prefix).unwrap_or(&entry.path);
-                    tr data-key=(entry.path) {
-                        td { a href=(entry.url()) { (name) } }
-                        td.n { @if let Some(keys) = entry.keys { (number(keys.max(0) as usize)) } }
-                        td.n { @if entry.keys.is_none() { (number(entry.bytes)) } }
-                        td.n { @if entry.keys.is_none() { (entry.revision) } }
-                    }
-                } }
-            }
-        }
+        (landmark_grid("Keys", &[("Key", ""), ("Keys", "n"), ("Bytes", "n"), ("Revision", "n")], &rows))
         @if entries.is_empty() { p.empty { "No key begins with this." } }
         @if is_cut { p.muted { "There are more. Enter the beginning of a key to see them." } }
     };
@@ -114,6 +111,12 @@ fn facts(facts: &StoreFacts) -> Markup {
     let size = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let (count, behind) =
         facts.watches.iter().fold((0, 0), |(count, behind), watch| (count + watch.count, behind + watch.behind));
+    let members = html! { @for member in &facts.members {
+        tr { td { (member.name) } td { (format!("{:x}", member.id)) } td { (member.role) } td { (member.client_urls.join(", ")) } }
+    } };
+    let watches = html! { @for watch in &facts.watches {
+        tr data-key=(watch.start) { td { (watch.start) } td.n { (number(watch.count)) } td.n { (number(watch.behind)) } }
+    } };
     html! {
         dl.facts {
             div { dt { "Size" } dd { (size(facts.size)) } }
@@ -123,24 +126,10 @@ fn facts(facts: &StoreFacts) -> Markup {
             div { dt { "Slow watches" } dd { @if behind > 0 { span.s.wrn { "! " (number(behind)) } } @else { "0" } } }
         }
         h2 { "Members" }
-        div.scroll tabindex="0" role="region" aria-label="Members" {
-            table.grid {
-                thead { tr { th scope="col" { "Member" } th scope="col" { "Id" } th scope="col" { "Role" } th scope="col" { "Client URLs" } } }
-                tbody { @for member in &facts.members {
-                    tr { td { (member.name) } td { (format!("{:x}", member.id)) } td { (member.role) } td { (member.client_urls.join(", ")) } }
-                } }
-            }
-        }
+        (landmark_grid("Members", &[("Member", ""), ("Id", ""), ("Role", ""), ("Client URLs", "")], &members))
         details.more {
             summary { "Watches by keys" }
-            div.scroll tabindex="0" role="region" aria-label="Watches by keys" {
-                table.grid {
-                    thead { tr { th scope="col" { "Keys from" } th.n scope="col" { "Watches" } th.n scope="col" { "Behind the changes" } } }
-                    tbody { @for watch in &facts.watches {
-                        tr data-key=(watch.start) { td { (watch.start) } td.n { (number(watch.count)) } td.n { (number(watch.behind)) } }
-                    } }
-                }
-            }
+            (landmark_grid("Watches by keys", &[("Keys from", ""), ("Watches", "n"), ("Behind the changes", "n")], &watches))
         }
     }
 }

@@ -4,6 +4,7 @@ use kelson_objects::Map;
 use kelson_objects::core::{NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use maud::html;
 
+use crate::pages::parts::landmark_grid;
 use super::frame::frame;
 use crate::format::{count, number};
 use crate::reply::{Failure, Reply};
@@ -21,18 +22,14 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     let (holds, reasons): (Vec<_>, Vec<_>) = reasons.into_iter().partition(|reason| reason.nodes == 0);
     let total: usize = reasons.iter().map(|reason| reason.nodes).sum();
     let wishes = wishes(subject.pod().spec());
+    let rows = html! { @for reason in reasons.iter().take(MAX_REASONS) {
+        tr { td.n { (number(reason.nodes)) } td.why { (reason.text) } td { a href=[subject.request.link("", "nodes", "", &reason.example)] { (reason.example) } } }
+    } };
     let body = html! {
         @for hold in &holds { p.notice.wrn { "! Not placed: " (hold.text) } }
         @if !wishes.is_empty() { dl.facts { @for (name, text) in &wishes { div { dt { (name) } dd { (text) } } } } }
         p.sub { "What the scheduler's filters say now, on " (count(total, "node")) "." }
-        div.scroll tabindex="0" role="region" aria-label="Reasons" {
-            table.grid {
-                thead { tr { th.n scope="col" { "Nodes" } th scope="col" { "Reason" } th scope="col" { "For example" } } }
-                tbody { @for reason in reasons.iter().take(MAX_REASONS) {
-                    tr { td.n { (number(reason.nodes)) } td.why { (reason.text) } td { a href=[subject.request.link("", "nodes", "", &reason.example)] { (reason.example) } } }
-                } }
-            }
-        }
+        (landmark_grid("Reasons", &[("Nodes", "n"), ("Reason", ""), ("For example", "")], &rows))
     };
     Ok(frame(subject, "placement", body, Vec::new()))
 }

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
+use crate::pages::parts::{landmark_grid, link};
 use crate::diff::{self, DiffLine};
-use crate::pages::parts::link;
 use crate::query::Query;
 use crate::revisions::Revision;
 use crate::subject::Subject;
@@ -13,26 +13,18 @@ use crate::{manifest, time};
 /// The section `Rollout`.
 pub fn html(subject: &Subject, revisions: &[Revision]) -> Markup {
     let now = subject.request.now;
-    html! {
-        @if !revisions.is_empty() {
-            h2 { "Revisions" }
-            div.scroll tabindex="0" role="region" aria-label="Revisions" {
-                table.grid {
-                    thead { tr { th scope="col" { "Revision" } th scope="col" { "ReplicaSet" } th scope="col" { "Images" } th.n scope="col" { "Pods" } th.n scope="col" { "Age" } th scope="col" { "Next" } } }
-                    tbody { @for (at, revision) in revisions.iter().enumerate() {
-                        tr data-key=(revision.name) {
-                            td { (revision.number) } td { (link(subject.request.link("apps", "replicasets", subject.namespace, &revision.name), &revision.name)) } td { (revision.images()) } td.n { (revision.replicas) }
-                            td.n { @if let Some(at) = revision.created { (time::age(at, now)) } }
-                            td {
-                                @if at == 0 { span.muted { "current" } }
-                                @else if subject.may("rollback") { a href=(Query::default().with("do", "rollback").with("to", &revision.name).to_url(&subject.url())) { "Roll back to this" } }
-                            }
-                        }
-                    } }
-                }
+    let columns = [("Revision", ""), ("ReplicaSet", ""), ("Images", ""), ("Pods", "n"), ("Age", "n"), ("Next", "")];
+    let rows = html! { @for (at, revision) in revisions.iter().enumerate() {
+        tr data-key=(revision.name) {
+            td { (revision.number) } td { (link(subject.request.link("apps", "replicasets", subject.namespace, &revision.name), &revision.name)) } td { (revision.images()) } td.n { (revision.replicas) }
+            td.n { @if let Some(at) = revision.created { (time::age(at, now)) } }
+            td {
+                @if at == 0 { span.muted { "current" } }
+                @else if subject.may("rollback") { a href=(Query::default().with("do", "rollback").with("to", &revision.name).to_url(&subject.url())) { "Roll back to this" } }
             }
         }
-    }
+    } };
+    html! { @if !revisions.is_empty() { h2 { "Revisions" } (landmark_grid("Revisions", &columns, &rows)) } }
 }
 
 /// Two YAML texts, line by line.

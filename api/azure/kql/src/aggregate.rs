@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use crate::ast::Binary;
 use crate::budget::Budget;
 use crate::error::Result;
 use crate::eval::{Compiled, arithmetic};
@@ -83,10 +84,9 @@ impl Aggregate {
         }
         match self.kind {
             AggregateKind::Least | AggregateKind::Greatest | AggregateKind::ArgLeast | AggregateKind::ArgGreatest => {
-                let is_better = match state {
-                    AggregateState::Values(kept)
-                        if matches!(self.kind, AggregateKind::Least | AggregateKind::ArgLeast) =>
-                    {
+                let wants_least = matches!(self.kind, AggregateKind::Least | AggregateKind::ArgLeast);
+let is_better = match state {
+    AggregateState::Values(kept) if wants_least => {
                         matches!(kept[0], Value::Null) || value.compare(&kept[0]).is_lt()
                     }
                     AggregateState::Values(kept) => value.compare(&kept[0]).is_gt(),
@@ -98,18 +98,17 @@ impl Aggregate {
             }
             AggregateKind::Deviation | AggregateKind::Variance => {
                 let Some(number) = value.to_real() else { return Ok(()) };
-                let (count, mean, squares) = if let AggregateState::Spread(count, mean, squares) = state {
-                    (*count, *mean, *squares)
-                } else {
-                    (0.0, 0.0, 0.0)
-                };
+                let (count, mean, squares) = match *state {
+    AggregateState::Spread(count, mean, squares) => (count, mean, squares),
+    _ => (0.0, 0.0, 0.0),
+};
                 let new_mean = mean + (number - mean) / (count + 1.0);
                 *state = AggregateState::Spread(count + 1.0, new_mean, squares + (number - mean) * (number - new_mean));
             }
             AggregateKind::Sum | AggregateKind::Average => {
                 *state = match state {
                     AggregateState::Sum(sum, count) => {
-                        AggregateState::Sum(arithmetic(crate::ast::Binary::Add, sum, &value), *count + 1)
+                        AggregateState::Sum(arithmetic(Binary::Add, sum, &value), *count + 1)
                     }
                     _ => AggregateState::Sum(value.unwrapped().into_owned(), 1),
                 };
@@ -183,7 +182,7 @@ impl Aggregate {
             (_, AggregateState::Values(kept)) => return kept,
             (AggregateKind::Average, AggregateState::Sum(sum, count)) => match sum.to_real() {
                 Some(_) if matches!(sum, Value::Span(_)) => {
-                    arithmetic(crate::ast::Binary::Divide, &sum, &Value::Long(count))
+                    arithmetic(Binary::Divide, &sum, &Value::Long(count))
                 }
                 Some(sum) => Value::real(sum / count as f64),
                 None => Value::Null,

@@ -127,11 +127,7 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
             taken.insert(address);
         }
     }
-    for (key, address) in region.resources.list(&folder.to_lowercase()) {
-        if Resource::of(&address).tag(TAG).is_some() && !needed.contains(&key) {
-            region.resources.delete(&key).await?;
-        }
-    }
+    region.delete_unneeded(&folder, TAG, &needed).await?;
     internal::sync_private_links(region, cluster, services).await?;
     Ok(is_complete)
 }

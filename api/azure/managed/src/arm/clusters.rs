@@ -70,7 +70,7 @@ pub async fn one(region: &Arc<Region>, request: &Request, key: &str, path: &[&st
         }
         // A result may hold Secrets of the cluster: only a client that knows its id reads it.
         ["commandresults"] => Err(no_such_path(request)),
-        ["agentpools", rest @ ..] => boxed(pools::one(region, request, &*existing()?, key, rest)).await,
+        ["agentpools", rest @ ..] => boxed(pools::one(region, request, &*existing()?, rest)).await,
         _ => {
             existing()?;
             generic::one(region, request).await

@@ -30,7 +30,14 @@ pub fn document(region: &Region, group: &Group) -> Value {
 
 /// Refuses a list of what is in a group that does not exist.
 pub fn check_listed(region: &Region, group: Option<&str>) -> ArmResult<()> {
-    group.filter(|name| region.groups.get(name).is_none()).map_or(Ok(()), |name| existing(region, name).map(drop))
+    group.map_or(Ok(()), |name| find(region, name).map(drop))
+}
+
+/// A group, also one that is being deleted.
+fn find(region: &Region, name: &str) -> ArmResult<Arc<Group>> {
+    let missing =
+        || ArmError::new(404, "ResourceGroupNotFound", format!("Resource group '{name}' could not be found."));
+    region.groups.get(name).ok_or_else(missing)
 }
 
 pub fn list(region: &Region) -> Reply {
@@ -42,9 +49,7 @@ pub fn list(region: &Region) -> Reply {
 /// # Errors
 /// `ResourceGroupNotFound`, or `ResourceGroupBeingDeleted`.
 pub fn existing(region: &Region, name: &str) -> ArmResult<Arc<Group>> {
-    let missing =
-        || ArmError::new(404, "ResourceGroupNotFound", format!("Resource group '{name}' could not be found."));
-    let group = region.groups.get(name).ok_or_else(missing)?;
+    let group = find(region, name)?;
     if group.deleting {
         let message = format!(
             "The resource group '{}' is in deprovisioning state and cannot perform this operation.",
@@ -64,12 +69,9 @@ pub async fn one(region: &Arc<Region>, request: &Request, name: &str) -> ArmResu
             existing(region, name)?;
             put(region, request, name).await
         }
-        Method::GET => match region.groups.get(name) {
-            Some(group) => Ok(Reply::ok(document(region, &group))),
-            None => existing(region, name).map(|group| Reply::ok(document(region, &group))),
-        },
+        Method::GET => Ok(Reply::ok(document(region, &*find(region, name)?))),
         Method::DELETE => {
-            let location = region.groups.get(name).map_or_else(|| existing(region, name), Ok)?.location.clone();
+            let location = find(region, name)?.location.clone();
             let operation = region.request_group_deletion(name).await?;
             Ok(Reply::empty(202).started(region, &location, &operation))
         }

@@ -19,9 +19,9 @@ pub async fn one(
     region: &Arc<Region>,
     request: &Request,
     cluster: &Cluster,
-    key: &str,
     path: &[&str],
 ) -> ArmResult<Reply> {
+    let key = &cluster.key();
     let existing = |name: &str| {
         let missing = || ArmError::no_resource(POOLS, &format!("{}/{name}", cluster.name), &cluster.group);
         cluster.user_pools().find(|record| record.pool.name.eq_ignore_ascii_case(name)).ok_or_else(missing)

@@ -4,7 +4,6 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 
 use kelson_common::cidr::Ipv4Net;
-use kelson_objects::Object;
 use kelson_objects::core::Service;
 use serde_json::json;
 
@@ -12,7 +11,7 @@ use super::service::{self, annotation, present_address, requested_address};
 use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::ArmResult;
 use crate::region::Region;
-use crate::resource::documents::{AddressSpace, SUBNETS, Properties, Resource};
+use crate::resource::documents::{AddressSpace, SUBNETS, Properties};
 use crate::resource::{Reference, ResourceId};
 
 /// The subnet of a cluster without a network of the user's.
@@ -91,10 +90,5 @@ pub async fn sync_private_links(region: &Region, cluster: &Cluster, services: &[
             region.put_resource(&id, |_| Ok(json!({"location": cluster.location, "tags": {OWNER_TAG: owner}}))).await?;
         }
     }
-    for (key, link) in region.resources.list(&cluster.network_resource(LINKS, "").to_lowercase()) {
-        if Resource::of(&link).tag(OWNER_TAG).is_some() && !needed.contains(&key) {
-            region.resources.delete(&key).await?;
-        }
-    }
-    Ok(())
+    region.delete_unneeded(&cluster.network_resource(LINKS, ""), OWNER_TAG, &needed).await
 }

@@ -1,12 +1,10 @@
 //! The outbound addresses and the NAT gateway of a cluster, as resources in its node resource group.
 
-use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
 use crate::cluster::Cluster;
 use crate::error::{ArmError, ArmResult};
-use crate::resource::documents::Resource;
 use crate::resource::{Reference, ResourceId};
 
 /// Tag of the resources that the region keeps for the outbound traffic of a cluster.
@@ -43,13 +41,9 @@ impl Region {
                 self.put_resource(&id, |_| Ok(body)).await?;
             }
         }
+        let needed = addresses.iter().chain(&gateway).map(|id| id.to_lowercase()).collect();
         for kind in ["natGateways", "publicIPAddresses"] {
-            for (key, resource) in self.resources.list(&cluster.network_resource(kind, "").to_lowercase()) {
-                let is_needed = addresses.iter().chain(&gateway).any(|id| id.to_lowercase() == key);
-                if Resource::of(&resource).tag(MANAGED_TAG).is_some() && !is_needed {
-                    self.resources.delete(&key).await?;
-                }
-            }
+            self.delete_unneeded(&cluster.network_resource(kind, ""), MANAGED_TAG, &needed).await?;
         }
         Ok(())
     }

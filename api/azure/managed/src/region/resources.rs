@@ -152,6 +152,16 @@ impl Region {
         self.resources.update(&child.parent, |parent| child.set(parent, None)).await
     }
 
+    /// Deletes the resources under `prefix` that the region has marked with `tag`, except those with a `needed` key.
+    pub(crate) async fn delete_unneeded(&self, prefix: &str, tag: &str, needed: &HashSet<String>) -> ArmResult<()> {
+        for (key, resource) in self.resources.list(&prefix.to_lowercase()) {
+            if Resource::of(&resource).tag(tag).is_some() && !needed.contains(&key) {
+                self.resources.delete(&key).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Deletes the resources whose keys begin with `prefix`.
     pub(crate) async fn delete_resources(&self, prefix: &str) -> ArmResult<()> {
         for (key, _) in self.resources.list(prefix) {

@@ -85,8 +85,8 @@ impl Aggregate {
         match self.kind {
             AggregateKind::Least | AggregateKind::Greatest | AggregateKind::ArgLeast | AggregateKind::ArgGreatest => {
                 let wants_least = matches!(self.kind, AggregateKind::Least | AggregateKind::ArgLeast);
-let is_better = match state {
-    AggregateState::Values(kept) if wants_least => {
+                let is_better = match state {
+                    AggregateState::Values(kept) if wants_least => {
                         matches!(kept[0], Value::Null) || value.compare(&kept[0]).is_lt()
                     }
                     AggregateState::Values(kept) => value.compare(&kept[0]).is_gt(),
@@ -99,9 +99,9 @@ let is_better = match state {
             AggregateKind::Deviation | AggregateKind::Variance => {
                 let Some(number) = value.to_real() else { return Ok(()) };
                 let (count, mean, squares) = match *state {
-    AggregateState::Spread(count, mean, squares) => (count, mean, squares),
-    _ => (0.0, 0.0, 0.0),
-};
+                    AggregateState::Spread(count, mean, squares) => (count, mean, squares),
+                    _ => (0.0, 0.0, 0.0),
+                };
                 let new_mean = mean + (number - mean) / (count + 1.0);
                 *state = AggregateState::Spread(count + 1.0, new_mean, squares + (number - mean) * (number - new_mean));
             }
@@ -181,9 +181,7 @@ let is_better = match state {
             (AggregateKind::Percentiles, AggregateState::Values(kept)) => return self.at_percentiles(kept),
             (_, AggregateState::Values(kept)) => return kept,
             (AggregateKind::Average, AggregateState::Sum(sum, count)) => match sum.to_real() {
-                Some(_) if matches!(sum, Value::Span(_)) => {
-                    arithmetic(Binary::Divide, &sum, &Value::Long(count))
-                }
+                Some(_) if matches!(sum, Value::Span(_)) => arithmetic(Binary::Divide, &sum, &Value::Long(count)),
                 Some(sum) => Value::real(sum / count as f64),
                 None => Value::Null,
             },

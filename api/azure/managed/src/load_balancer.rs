@@ -22,7 +22,7 @@ use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::{ArmError, ArmResult};
 use crate::health::Task;
 use crate::region::Region;
-use crate::resource::documents::{PUBLIC_ADDRESSES, PublicIpAddressProperties, Properties, Resource};
+use crate::resource::documents::{PUBLIC_ADDRESSES, Properties, PublicIpAddressProperties, Resource};
 use crate::resource::{Reference, ResourceId};
 use service::{annotation, present_address, requested_address};
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
-use crate::resource::documents::{Properties, AccessPolicyEntry, SecretBundle, VaultProperties};
+use crate::resource::documents::{AccessPolicyEntry, Properties, SecretBundle, VaultProperties};
 
 pub const VAULTS: &str = "Microsoft.KeyVault/vaults";
 /// Most secrets of a vault, deleted ones included.

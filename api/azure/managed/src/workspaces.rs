@@ -16,7 +16,7 @@ use crate::logs::collector::{self, Demand, Sources};
 use crate::logs::feed::{Feed, Selection};
 use crate::logs::{archive, ingest};
 use crate::region::Region;
-use crate::resource::documents::{Properties, DIAGNOSTICS, DiagnosticSettings, WORKSPACES, WorkspaceProperties};
+use crate::resource::documents::{DIAGNOSTICS, DiagnosticSettings, Properties, WORKSPACES, WorkspaceProperties};
 use crate::resource::{Reference, diagnostics};
 
 /// Time between two updates of the archives. A cluster's own store must keep a segment for this long.

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use kelson_common::file::{unless_absent, replace_private};
+use kelson_common::file::{replace_private, unless_absent};
 
 /// Its files, in the layout of an installed wheel.
 const FILES: [(&str, &str); 3] = [

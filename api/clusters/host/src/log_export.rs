@@ -22,7 +22,6 @@ const PAGE: &str = "500";
 /// Longest wait for one response of the API server or of containerd.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-
 /// Writes the logs of a cluster into a folder, in place of files with the same names.
 pub async fn export(clusters: &Clusters<'_>, name: &str, target: &Path) -> Result<()> {
     let source = clusters.data_folder(name).await?;

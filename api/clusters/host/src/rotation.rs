@@ -29,7 +29,6 @@ const PREVIOUS_KEY: &str = "pki/sa-previous.key";
 const TOKENS_DELETED: &str = "/kelson/rotations/bootstrap-tokens";
 const BOOTSTRAP_TOKENS: &str = "/registry/secrets/kube-system/bootstrap-token-";
 
-
 /// New keys that are not in use yet.
 pub struct StagedRotation {
     scratch: ScratchFolder,

@@ -3,17 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kelson_objects::documents::VersionInfo;
 use anyhow::{Context, Result, ensure};
 use kelson_clusters::cluster::version::Version;
 use kelson_commands::region::Clusters;
 use kelson_kube::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, UpgradeReport};
+use kelson_objects::documents::VersionInfo;
 use kelson_process::progress::during;
 use kelson_wire::kube::{Client, Https, Kubeconfig};
 use serde::Serialize;
 
 use crate::member_list::MemberList;
-
 
 /// The findings for an upgrade.
 #[derive(Serialize)]

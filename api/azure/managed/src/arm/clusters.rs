@@ -9,7 +9,7 @@ use super::changes::{self, abort, check_running, throttle};
 use super::credentials::{self, ADMIN, USER};
 use super::request::{Reply, Request, boxed, no_such_path};
 use super::{generic, groups, pools, run_command};
-use crate::cluster::{version, Cluster, ClusterRecord, Rotations};
+use crate::cluster::{Cluster, ClusterRecord, Rotations, version};
 use crate::error::{ArmError, ArmResult};
 use crate::property;
 use crate::region::{OperationKind, Region};

@@ -10,7 +10,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::{guid, random_guid};
 use crate::login::Identity;
 use crate::region::{GROUPS, Region};
-use crate::resource::documents::{DirectoryObject, IDENTITIES, UserAssignedIdentityProperties, Properties, Resource};
+use crate::resource::documents::{DirectoryObject, IDENTITIES, Properties, Resource, UserAssignedIdentityProperties};
 
 /// The region's own service principal, and those of the managed identities.
 fn principals(region: &Region) -> Vec<Value> {

@@ -13,7 +13,7 @@ use super::{groups, ssh_keys, vaults};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::region::Region;
-use crate::resource::documents::{WorkspaceProperties, Properties, Resource};
+use crate::resource::documents::{Properties, Resource, WorkspaceProperties};
 use crate::resource::{InlineChild, ResourceId, types};
 use crate::vault::VAULTS;
 

@@ -12,15 +12,10 @@ use crate::error::{ArmError, ArmResult};
 use crate::pool::{self, INITIAL_TAINTS, PoolRecord};
 use crate::property::{self, Section};
 use crate::region::{OperationKind, Region, now};
-use crate::resource::documents::{Properties, AgentPoolDeleteMachinesParameter, POOLS};
+use crate::resource::documents::{AgentPoolDeleteMachinesParameter, POOLS, Properties};
 
 /// A request for the pools of a cluster, for one of them, or something of it.
-pub async fn one(
-    region: &Arc<Region>,
-    request: &Request,
-    cluster: &Cluster,
-    path: &[&str],
-) -> ArmResult<Reply> {
+pub async fn one(region: &Arc<Region>, request: &Request, cluster: &Cluster, path: &[&str]) -> ArmResult<Reply> {
     let key = &cluster.key();
     let existing = |name: &str| {
         let missing = || ArmError::no_resource(POOLS, &format!("{}/{name}", cluster.name), &cluster.group);

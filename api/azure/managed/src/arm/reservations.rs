@@ -11,7 +11,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::region::clock::now_text;
 use crate::region::reservations::{FOLDER, read};
-use crate::resource::documents::{ReservationOrderProperties, Properties, Resource};
+use crate::resource::documents::{Properties, ReservationOrderProperties, Resource};
 
 /// A request for one purchase or the list of all.
 pub async fn route(region: &std::sync::Arc<Region>, request: &Request) -> ArmResult<Reply> {

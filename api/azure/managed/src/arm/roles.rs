@@ -4,8 +4,8 @@ use http::Method;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::{query, generic, groups};
 use super::request::{Reply, Request};
+use super::{generic, groups, query};
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::{self, ASSIGNMENT, DEFINITION};
 use crate::region::Region;

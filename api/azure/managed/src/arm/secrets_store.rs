@@ -4,12 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use kelson_wire::kube::{Gvr, Client, PatchKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::yaml;
 use kelson_objects::core::{Pod, Secret};
 use kelson_objects::json_object;
+use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
@@ -23,7 +23,10 @@ use crate::cluster::secrets_store::CLASSES;
 use crate::cluster::{Cluster, SECRETS_STORE_DRIVER};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
-use crate::resource::documents::{Properties, FederatedIdentityCredentialProperties, IDENTITIES, TOKEN_EXCHANGE, UserAssignedIdentityProperties, AzureParameters, KeyVaultObject, SecretObject, SecretProviderClass, SecretProviderClassSpec};
+use crate::resource::documents::{
+    AzureParameters, FederatedIdentityCredentialProperties, IDENTITIES, KeyVaultObject, Properties, SecretObject,
+    SecretProviderClass, SecretProviderClassSpec, TOKEN_EXCHANGE, UserAssignedIdentityProperties,
+};
 
 /// Most objects of a class, and most Secrets that it asks for.
 const MAX_OBJECTS: usize = 100;

@@ -12,7 +12,7 @@ use super::request::{Reply, Request, no_such_path};
 use crate::error::{ArmError, ArmResult};
 use crate::region::Region;
 use crate::resource::ResourceId;
-use crate::resource::documents::{SshGenerateKeyPairInputParameters, SshPublicKeyProperties, Properties, Resource};
+use crate::resource::documents::{Properties, Resource, SshGenerateKeyPairInputParameters, SshPublicKeyProperties};
 
 /// A key takes about a second of one core, so requests wait for each other.
 static GENERATOR: Semaphore = Semaphore::const_new(1);

@@ -9,7 +9,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
-use crate::resource::documents::{AccessPolicyEntry, SecretBundle, VaultProperties, Properties, Resource};
+use crate::resource::documents::{AccessPolicyEntry, Properties, Resource, SecretBundle, VaultProperties};
 use crate::vault::{Permission, Secret, Vault};
 
 /// The response to a request without a valid token. Clients of vaults learn from it where to get one.

@@ -17,7 +17,9 @@ use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::ArmResult;
 use crate::login::{TokenResponse, refused};
 use crate::region::{Region, now};
-use crate::resource::documents::{Properties, FederatedIdentityCredentialProperties, IDENTITIES, TOKEN_EXCHANGE, UserAssignedIdentityProperties};
+use crate::resource::documents::{
+    FederatedIdentityCredentialProperties, IDENTITIES, Properties, TOKEN_EXCHANGE, UserAssignedIdentityProperties,
+};
 
 const TOKEN_REVIEWS: Gvr = cluster_scoped("authentication.k8s.io", "tokenreviews", "TokenReview");
 /// Longest wait for a cluster's review of a token.

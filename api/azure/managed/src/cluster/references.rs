@@ -7,7 +7,7 @@ use super::documents::ManagedClusterProperties;
 use crate::error::ArmResult;
 use crate::pool::Pool;
 use crate::resource::check_reference;
-use crate::resource::documents::{IDENTITIES, WORKSPACES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, SUBNETS};
+use crate::resource::documents::{IDENTITIES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, SUBNETS, WORKSPACES};
 use crate::resource::references::check_ids;
 
 /// The name of a property, its text, and the types that it may name.

@@ -7,9 +7,9 @@ use kelson_objects::{Object, json_object};
 use kelson_wire::kube::Gvr;
 use serde_json::{Value, json};
 
-use super::{Cluster, SECRETS_STORE_DRIVER};
 use super::addons::{SystemObject, namespaced, object};
 use super::documents::{AddonProfile, ManagedClusterProperties};
+use super::{Cluster, SECRETS_STORE_DRIVER};
 
 const GROUP: &str = "secrets-store.csi.x-k8s.io";
 pub(crate) const CLASSES: Gvr = namespaced(GROUP, "secretproviderclasses", "SecretProviderClass");

@@ -11,7 +11,7 @@ use super::service::{self, annotation, present_address, requested_address};
 use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::ArmResult;
 use crate::region::Region;
-use crate::resource::documents::{AddressSpace, SUBNETS, Properties};
+use crate::resource::documents::{AddressSpace, Properties, SUBNETS};
 use crate::resource::{Reference, ResourceId};
 
 /// The subnet of a cluster without a network of the user's.

@@ -9,7 +9,7 @@ use kelson_objects::{List, Object};
 use serde_json::Value;
 
 use crate::guid::guid;
-use crate::resource::documents::{RoleDefinitionProperties, CLUSTERS, Properties, Resource};
+use crate::resource::documents::{CLUSTERS, Properties, Resource, RoleDefinitionProperties};
 
 pub use action::Action;
 pub(crate) use action::matches;

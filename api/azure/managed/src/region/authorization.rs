@@ -5,11 +5,11 @@ use std::sync::{Arc, OnceLock};
 use kelson_objects::Object;
 use serde_json::Value;
 
-use super::{Region, OperationKind, OperationStatus, Target};
+use super::{OperationKind, OperationStatus, Region, Target};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, Condition};
-use crate::resource::documents::{RoleAssignmentProperties, DirectoryObject, Properties, Resource};
+use crate::resource::documents::{DirectoryObject, Properties, Resource, RoleAssignmentProperties};
 
 /// Prefix of the keys of the directory's groups among the region's resources.
 pub const GROUPS: &str = "/directory/groups/";

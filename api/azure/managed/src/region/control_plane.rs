@@ -1,10 +1,10 @@
 //! The control plane of a cluster, and the objects that the region keeps in it.
 
-use kelson_wire::kube::{Gvr, ApiError, Client, PatchKind};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_clusters::region::{ReviewService, host_failed};
 use kelson_objects::documents::PartialObjectMetadata;
+use kelson_wire::kube::{ApiError, Client, Gvr, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

@@ -13,7 +13,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::{self, ASSIGNMENT, Action, DEFINITION};
 use crate::resource::ResourceId;
-use crate::resource::documents::{RoleAssignmentProperties, RoleDefinitionProperties, Properties, Resource};
+use crate::resource::documents::{Properties, Resource, RoleAssignmentProperties, RoleDefinitionProperties};
 use crate::resource::references::LinkedAction;
 
 fn is_within(scopes: &BTreeSet<String>, inner: &str) -> bool {

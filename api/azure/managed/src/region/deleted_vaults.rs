@@ -7,11 +7,11 @@ use kelson_objects::{Object, json_object};
 use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
-use super::{Region, step_failed};
 use super::clock::now;
+use super::{Region, step_failed};
 use crate::error::{ArmError, ArmResult};
 use crate::resource::ResourceId;
-use crate::resource::documents::{VaultProperties, Properties, Resource};
+use crate::resource::documents::{Properties, Resource, VaultProperties};
 use crate::vault::{VAULTS, Vault};
 
 /// Prefix of their keys among the region's resources. The name in lower case follows.

@@ -10,7 +10,7 @@ use crate::cluster::documents::{Envelope, ManagedClusterProperties};
 use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::rbac::Action;
-use crate::resource::documents::{Properties, VaultProperties, IDENTITIES, UserAssignedIdentityProperties};
+use crate::resource::documents::{IDENTITIES, Properties, UserAssignedIdentityProperties, VaultProperties};
 use crate::resource::references::{LinkedAction, linked_actions};
 use crate::resource::{Reference, ResourceId};
 use crate::template::field;

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::Region;
 use crate::error::{ArmError, ArmResult};
-use crate::resource::documents::{Properties, ManagementLockProperties};
+use crate::resource::documents::{ManagementLockProperties, Properties};
 
 /// Part of a lock's id between its scope and its name.
 const LOCKS: &str = "/providers/microsoft.authorization/locks/";

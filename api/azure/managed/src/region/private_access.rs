@@ -11,7 +11,7 @@ use super::Region;
 use crate::cluster::{AuthorizedRanges, Cluster, ClusterRecord, PrivateAddress, PrivateZone, invalid_access};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{GATEWAY, NODE_SUBNET};
-use crate::resource::documents::{AddressSpace, PRIVATE_ZONES, SUBNETS, Properties, Resource};
+use crate::resource::documents::{AddressSpace, PRIVATE_ZONES, Properties, Resource, SUBNETS};
 use crate::resource::{Reference, ResourceId};
 
 /// Tag of the resources that the region keeps for an API server, with the uid of its cluster.

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Region;
 use crate::billing::{Reservation, Scope, Term};
 use crate::error::{ArmError, ArmResult};
-use crate::resource::documents::{ReservationOrderProperties, Properties, Resource};
+use crate::resource::documents::{Properties, ReservationOrderProperties, Resource};
 
 /// Prefix of their keys among the region's resources.
 pub const FOLDER: &str = "/providers/microsoft.capacity/reservationorders/";

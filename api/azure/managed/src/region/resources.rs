@@ -13,7 +13,7 @@ use super::outbound::MANAGED_TAG;
 use super::unenforced::is_unenforced;
 use crate::catalogue::normalize_region;
 use crate::error::{ArmError, ArmResult};
-use crate::resource::documents::{PublicIpAddressProperties, Properties, Resource};
+use crate::resource::documents::{Properties, PublicIpAddressProperties, Resource};
 use crate::resource::{self, InlineChild, Reference, ResourceId, ServiceFacts};
 use crate::secrets;
 

@@ -9,7 +9,7 @@ use super::Region;
 use super::clock::now;
 use crate::error::{ArmError, ArmResult};
 use crate::rbac::Action;
-use crate::resource::documents::{Resource, AccessPolicyEntry};
+use crate::resource::documents::{AccessPolicyEntry, Resource};
 use crate::vault::{MAX_SECRETS, Permission, Secret, VAULTS, Vault, no_secret};
 
 impl Region {

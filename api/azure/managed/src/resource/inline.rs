@@ -7,7 +7,7 @@ use kelson_common::sort;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::documents::{AddressSpace, VirtualNetworkProperties, Properties, Resource};
+use super::documents::{AddressSpace, Properties, Resource, VirtualNetworkProperties};
 use super::id::ResourceId;
 use crate::error::{ArmError, ArmResult};
 

@@ -8,7 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 use kelson_objects::Object;
 use serde_json::Value;
 
-use super::documents::{Resource, CLUSTERS, IDENTITIES, DIAGNOSTICS, WORKSPACES, PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, SUBNETS};
+use super::documents::{
+    CLUSTERS, DIAGNOSTICS, IDENTITIES, PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, Resource, SUBNETS, WORKSPACES,
+};
 use super::id::ResourceId;
 use super::reference::{Reference, check_path, resembles_id};
 use crate::error::ArmResult;

@@ -5,7 +5,10 @@ use std::net::Ipv4Addr;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
-use super::documents::{Resource, ManagementLockProperties, RoleAssignmentProperties, RoleDefinitionProperties, VaultProperties, TOKEN_EXCHANGE, DiagnosticSettings, PublicIpAddressProperties};
+use super::documents::{
+    DiagnosticSettings, ManagementLockProperties, PublicIpAddressProperties, Resource, RoleAssignmentProperties,
+    RoleDefinitionProperties, TOKEN_EXCHANGE, VaultProperties,
+};
 use super::id::ResourceId;
 use super::inline::complete_children;
 use super::references::check_ids;

@@ -58,9 +58,7 @@ impl<C: Stored> Fleet<C> {
     }
 
     fn clock_host(&self) -> ClusterResult<&dyn ClockHost> {
-        self.host
-            .clock_host()
-            .ok_or_else(|| ClusterError::not_allowed("No clock of this region advances."))
+        self.host.clock_host().ok_or_else(|| ClusterError::not_allowed("No clock of this region advances."))
     }
 
     /// Begins to advance the clock of a cluster in the background.

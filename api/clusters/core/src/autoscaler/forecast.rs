@@ -43,7 +43,8 @@ pub async fn forecast<C: Stored>(
         new_pods.extend(std::iter::repeat_n(Arc::new(planned_pod(template)?), count));
     }
 
-    let kubernetes = fleet.kubernetes(cluster)?.ok_or_else(|| ClusterError::not_allowed_now("The cluster does not run."))?;
+    let kubernetes =
+        fleet.kubernetes(cluster)?.ok_or_else(|| ClusterError::not_allowed_now("The cluster does not run."))?;
     let mut observation = Observation::read(cluster, fleet.vms(cluster), &kubernetes.client).await?;
     observation.shift(kubernetes.offset);
     observation.read_workloads(&kubernetes.client).await?;

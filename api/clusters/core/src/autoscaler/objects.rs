@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use serde::Deserialize;
 use kelson_objects::{Object, apps, core, json_view};
 use kelson_scheduler::DEFAULT_SCHEDULER;
 use kelson_scheduler::simulation::{self, NodeSpec, SimulatedPod};
 use kelson_wire::kube::{Client, Gvr, LabelSelector, ListParams, ObjectMeta, timestamp};
+use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use serde_json::value::RawValue;

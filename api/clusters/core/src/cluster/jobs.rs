@@ -1,9 +1,9 @@
 //! What Jobs and CronJobs mean for a cluster that is about to sleep.
 
-use kelson_objects::json_view;
 use chrono_tz::Tz;
 use kelson_common::cron::CronSchedule;
 use kelson_objects::batch::{CronJob, JobStatus};
+use kelson_objects::json_view;
 use kelson_wire::kube::{Gvr, ListParams, timestamp};
 
 use super::kubernetes::{Kubernetes, failed};

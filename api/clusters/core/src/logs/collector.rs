@@ -46,7 +46,6 @@ const POSITION_FILE: &str = "position";
 /// Most reads of [`MAX_READ`] from each file after a cluster has ended.
 const MAX_LAST_READS: usize = 64;
 
-
 /// Modules of the control plane and the components that they are.
 const CATEGORIES: &[(&str, &str)] = &[
     ("kelson_kube", "kube-apiserver"),

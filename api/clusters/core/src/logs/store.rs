@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use kelson_common::file::unless_absent;
 use kelson_common::clock::ClockFile;
+use kelson_common::file::unless_absent;
 use kelson_common::sort;
 
 use super::record::{self, Record};

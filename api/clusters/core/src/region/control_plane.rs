@@ -20,9 +20,7 @@ pub fn step_failed(error: std::io::Error) -> ClusterError {
 
 impl<C: Stored> Fleet<C> {
     pub fn test_host(&self) -> ClusterResult<&dyn TestClusterHost> {
-        self.host
-            .test_host()
-            .ok_or_else(|| ClusterError::not_allowed("This region has no test clusters."))
+        self.host.test_host().ok_or_else(|| ClusterError::not_allowed("This region has no test clusters."))
     }
 
     /// A client of a cluster, if its control plane runs.

@@ -137,9 +137,7 @@ impl<C: Stored> Fleet<C> {
     /// # Errors
     /// If it has none.
     pub fn sleep_host(&self) -> ClusterResult<&dyn SleepHost> {
-        self.host
-            .sleep_host()
-            .ok_or_else(|| ClusterError::not_allowed("No cluster of this region sleeps."))
+        self.host.sleep_host().ok_or_else(|| ClusterError::not_allowed("No cluster of this region sleeps."))
     }
 
     /// Waits for the end of a cluster's transition, and keeps others from beginning. Returns its record then.

@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use kelson_common::file::unless_absent;
 use anyhow::Result;
 use kelson_clusters::cluster::AuthorizedRanges;
 use kelson_clusters::logs::LogFolders;
@@ -26,6 +25,7 @@ use kelson_clusters::region::{
 };
 use kelson_clusters::test_cluster::TestProfile;
 use kelson_common::cidr::Ipv4Net;
+use kelson_common::file::unless_absent;
 use kelson_vm::{Supervisors, VmImage};
 use kelson_wire::kube::{Kubeconfig, timestamp};
 use parking_lot::Mutex;

@@ -29,7 +29,6 @@ const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
 
-
 /// Selects the objects of a stack.
 pub fn of_stack(stack: &str) -> ListParams {
     let label_selector = format!("{STACK_LABEL}={stack},{}={}", MANAGED_LABEL.0, MANAGED_LABEL.1);

@@ -5,8 +5,8 @@ use http::Method;
 use kelson_wire::kube::ObjectKey;
 use maud::{Markup, html};
 
-use super::parts::landmark_grid;
 use super::object::dependents;
+use super::parts::landmark_grid;
 use crate::actions;
 use crate::any_object::AnyObject;
 use crate::format::{counted, named, number, title};

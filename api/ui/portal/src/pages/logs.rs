@@ -5,8 +5,8 @@ use kelson_wire::kube::ApiError;
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::parts::landmark_grid;
 use super::chart;
+use super::parts::landmark_grid;
 use crate::api::Api;
 use crate::format::{count, number, plain, spreadsheet_text};
 use crate::log_query::{LogColumn, LogTable, run};

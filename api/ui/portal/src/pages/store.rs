@@ -8,8 +8,8 @@ use kelson_wire::store::{Change, ListOptions, Object, Store, StoreError};
 use maud::{Markup, html};
 use serde_json::Value;
 
-use super::parts::landmark_grid;
 use super::object::rollout::comparison;
+use super::parts::landmark_grid;
 use crate::format::number;
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};

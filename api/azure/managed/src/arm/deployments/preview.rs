@@ -12,7 +12,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::login::Caller;
 use crate::region::{Region, now};
 use crate::resource::ResourceId;
-use crate::resource::documents::{CLUSTERS, POOLS, WhatIfChange, Properties, Resource};
+use crate::resource::documents::{CLUSTERS, POOLS, Properties, Resource, WhatIfChange};
 use crate::secrets;
 use crate::template::{Body, Instance, field};
 

@@ -8,7 +8,7 @@ use crate::catalogue::normalize_region;
 use crate::rbac;
 use crate::region::Region;
 use crate::resource::ResourceId;
-use crate::resource::documents::{RoleAssignmentProperties, Properties, Resource};
+use crate::resource::documents::{Properties, Resource, RoleAssignmentProperties};
 
 /// Where the value of a field is.
 #[derive(Clone, Copy)]

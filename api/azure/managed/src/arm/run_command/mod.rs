@@ -13,7 +13,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::guid::random_guid;
 use crate::region::Region;
 use crate::region::clock::now_text;
-use crate::resource::documents::{Properties, CommandResultProperties, RunCommandRequest};
+use crate::resource::documents::{CommandResultProperties, Properties, RunCommandRequest};
 
 /// Results that a cluster keeps; a new one replaces the oldest.
 const MAX_RESULTS: usize = 100;

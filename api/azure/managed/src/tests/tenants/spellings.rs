@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng};
 
 use super::*;
 use crate::resource::Reference;
-use crate::resource::documents::{DIAGNOSTICS, WORKSPACES, PUBLIC_ADDRESSES, SUBNETS};
+use crate::resource::documents::{DIAGNOSTICS, PUBLIC_ADDRESSES, SUBNETS, WORKSPACES};
 
 const SEEDS: u64 = 100;
 const INVALID: &str = "400 LinkedInvalidPropertyId";

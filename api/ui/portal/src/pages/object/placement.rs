@@ -4,9 +4,9 @@ use kelson_objects::Map;
 use kelson_objects::core::{NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use maud::html;
 
-use crate::pages::parts::landmark_grid;
 use super::frame::frame;
 use crate::format::{count, number};
+use crate::pages::parts::landmark_grid;
 use crate::reply::{Failure, Reply};
 use crate::subject::Subject;
 

@@ -3,8 +3,8 @@
 use maud::{Markup, html};
 use serde_json::Value;
 
-use crate::pages::parts::{landmark_grid, link};
 use crate::diff::{self, DiffLine};
+use crate::pages::parts::{landmark_grid, link};
 use crate::query::Query;
 use crate::revisions::Revision;
 use crate::subject::Subject;

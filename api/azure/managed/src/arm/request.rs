@@ -253,25 +253,24 @@ impl Reply {
     /// The response to a request that began a long-running operation.
     pub fn started(mut self, region: &Region, location: &str, operation: &str) -> Reply {
         let base = operations_path(region, location);
-        let url = &region.config.url;
         self.operation = Some(operation.into());
-        self.headers
-            .push(("azure-asyncoperation", format!("{url}{base}/operations/{operation}?api-version=2026-06-01")));
-        self.headers.push(("location", format!("{url}{base}/operationresults/{operation}?api-version=2026-06-01")));
-        self.with_retry()
+        let polled = self.with_link("azure-asyncoperation", region, &format!("{base}/operations/{operation}"));
+        polled.located(region, &format!("{base}/operationresults/{operation}"))
     }
 
     /// Where the client polls for the end of what its request began.
-    pub(super) fn polled_at(mut self, region: &Region, path: &str) -> Reply {
-        let path = utf8_percent_encode(path, CONTROLS);
-        self.headers.push(("azure-asyncoperation", format!("{}{path}?api-version=2026-06-01", region.config.url)));
-        self.with_retry()
+    pub(super) fn polled_at(self, region: &Region, path: &str) -> Reply {
+        self.with_link("azure-asyncoperation", region, &utf8_percent_encode(path, CONTROLS).to_string()).with_retry()
     }
 
     /// Where the result of a request is.
-    pub fn located(mut self, region: &Region, path: &str) -> Reply {
-        self.headers.push(("location", format!("{}{path}?api-version=2026-06-01", region.config.url)));
-        self.with_retry()
+    pub fn located(self, region: &Region, path: &str) -> Reply {
+        self.with_link("location", region, path).with_retry()
+    }
+
+    /// Adds a header with the URL of a path in the region.
+    fn with_link(self, name: &'static str, region: &Region, path: &str) -> Reply {
+        self.with_header(name, format!("{}{path}?api-version=2026-06-01", region.config.url))
     }
 
     pub(super) fn with_header(mut self, name: &'static str, value: String) -> Reply {

@@ -195,19 +195,10 @@ impl Recorder {
         let archive = self.archive.clone();
         let time = now(clock);
         let backup = blocking(move || archive.finish_at(&format!("{SCHEDULED}{time}"), revision, time)).await?;
-        let file = OpenOptions::new().append(true).open(self.archive.journal(&backup))?;
+        let file = Arc::new(OpenOptions::new().append(true).open(self.archive.journal(&backup))?);
         let changes = self.store.watch_values(PREFIX, revision + 1).await?.ready_chunks(BATCHES);
         let archive = self.archive.clone();
-        Ok(OpenJournal {
-            archive,
-            time,
-            backup,
-            file: Arc::new(file),
-            changes,
-            revision,
-            bytes: 0,
-            clock: clock.clone(),
-        })
+        Ok(OpenJournal { archive, backup, file, changes, revision, time, bytes: 0, clock: clock.clone() })
     }
 
     /// Continues the journal of an earlier process. It is closed if the store no longer has what follows, as after a

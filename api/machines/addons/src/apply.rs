@@ -8,8 +8,9 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
+use kelson_objects::documents::ApiResourceList;
+use kelson_objects::{Object, json_object};
 use kelson_objects::meta::{ObjectMeta, Status};
-use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::{GroupVersion, Transport};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
@@ -27,20 +28,6 @@ pub struct AnyObject {
     metadata: ObjectMeta,
 }
 
-/// The discovery document of a group version.
-#[json_object]
-pub struct ResourceList {
-    resources: List<Resource>,
-}
-
-#[json_object]
-pub struct Resource {
-    name: String,
-    kind: Option<String>,
-    namespaced: bool,
-    verbs: List<String>,
-}
-
 /// Where an object is served.
 pub struct Location {
     /// `GROUP/RESOURCE/NAMESPACE/NAME`: the same in all versions.
@@ -51,7 +38,7 @@ pub struct Location {
 pub struct Applier {
     transport: Arc<dyn Transport>,
     /// The discovery document of each group version that was needed, by its path.
-    resources: HashMap<String, ResourceList>,
+    resources: HashMap<String, ApiResourceList>,
 }
 
 impl Applier {
@@ -76,7 +63,7 @@ impl Applier {
         }
 
         let mut served = self.resources[&base].resources().iter();
-        let Some(resource) = served.find(|one| one.kind() == object.kind() && !one.name().contains('/')) else {
+        let Some(resource) = served.find(|one| Some(one.kind()) == object.kind() && !one.name().contains('/')) else {
             bail!("no matches for kind {} in version {}", json!(object.kind()), json!(object.api_version()));
         };
         let plural = resource.name();

@@ -3,11 +3,11 @@
 use anyhow::{Context, Result, bail};
 use kelson_common::failpoint;
 use kelson_common::shell_words::quote;
-use kelson_objects::documents::{GroupVersion, PartialObjectMetadataList};
+use kelson_objects::documents::{ApiResourceList, GroupVersion, PartialObjectMetadataList};
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Object, json_object};
 
-use crate::apply::{AnyObject, Applier, ResourceList};
+use crate::apply::{AnyObject, Applier};
 
 /// Annotation that decides for an object without a manifest: `false` keeps it, and `true` deletes it with its data.
 const PRUNE: &str = "kelson.dev/prune";
@@ -117,7 +117,7 @@ async fn find_in_namespace(applier: &Applier, namespace: &str) -> Result<Option<
     bases.extend(group_paths(applier, None).await?);
 
     for base in bases {
-        let served = ResourceList::from(applier.get(&base).await?.unwrap_or_default());
+        let served = ApiResourceList::from(applier.get(&base).await?.unwrap_or_default());
         for resource in served.resources().iter() {
             let plural = resource.name();
             let has_verb = |verb: &str| resource.verbs().iter().any(|one| one == verb);

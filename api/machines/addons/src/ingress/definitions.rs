@@ -1,8 +1,8 @@
 //! The CustomResourceDefinitions of Gateway API. They are in no inventory: their deletion would delete all routes.
 
 use anyhow::{Context, Result};
-use kelson_objects::meta::ObjectMeta;
-use kelson_objects::{List, Object, json_object};
+use kelson_objects::Object;
+use kelson_objects::apiextensions::CustomResourceDefinition as Definition;
 use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -24,23 +24,6 @@ const WATCHED: [(&str, &str); 7] = [
     ("referencegrants", "v1beta1"),
     ("tlsroutes", "v1"),
 ];
-
-#[json_object]
-struct Definition {
-    metadata: ObjectMeta,
-    spec: DefinitionSpec,
-}
-
-#[json_object]
-struct DefinitionSpec {
-    versions: List<DefinitionVersion>,
-}
-
-#[json_object]
-struct DefinitionVersion {
-    name: String,
-    served: bool,
-}
 
 /// Whether no other client has installed the definition. One that applies an equal spec owns only annotations.
 fn is_own(definition: &Value) -> bool {

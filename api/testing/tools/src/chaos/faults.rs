@@ -9,7 +9,7 @@ use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
 use kelson_bugfinder::faults::Plan;
 use kelson_bugfinder::faults::chaos::{Command, Reply};
-use kelson_objects::meta::ObjectMeta;
+use kelson_objects::meta::{ObjectMeta, Status};
 use kelson_objects::{List, json_object};
 use kelson_process::shutdown;
 use kelson_wire::kube::Transport;
@@ -49,11 +49,6 @@ struct DiscoveredResource {
 #[json_object]
 struct DiscoveredSubresource {
     subresource: String,
-}
-
-#[json_object]
-struct Status {
-    message: String,
 }
 
 /// Sets rules. With a `duration` it waits, removes them and returns their counts.

@@ -44,11 +44,8 @@ fn new_record(options: &ServerOptions) -> Result<MemberRecord> {
         store_id: random_id()?,
         name: options.name.clone(),
         peer_url: peer_url(options.peer_address()),
-        is_joining: false,
-        is_moving: false,
-        is_routed: false,
-        has_store: false,
         disabled: options.disabled.clone(),
+        ..MemberRecord::default()
     })
 }
 

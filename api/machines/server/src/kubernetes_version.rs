@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
-use http::Request;
 use kelson_kube::{FeatureGates, KubernetesVersion, VersionError};
+use kelson_programs::standalone::{controller_features, scheduler_features};
 use kelson_scheduler::configuration::Extensions;
 use kelson_wire::kube::{Gvr, Https};
 use kelson_wire::store::Store;
@@ -29,11 +28,10 @@ pub struct ComponentFeatures {
 impl ComponentFeatures {
     /// The same gates for all.
     pub fn new(gates: FeatureGates) -> ComponentFeatures {
-        let is_on = |name: &str| kelson_kube::Gate::named(name).is_some_and(|gate| gates.is_on(gate));
         ComponentFeatures {
             api_server: gates,
-            controllers: kelson_controllers::Features::new(gates.emulated_minor(), is_on),
-            scheduler: kelson_scheduler::Features::new(gates.emulated_minor(), is_on),
+            controllers: controller_features(gates),
+            scheduler: scheduler_features(gates),
         }
     }
 }
@@ -111,7 +109,7 @@ struct VersionDocument {
 
 /// The version at [`SERVED_PATH`] or [`protocol::KUBERNETES_PATH`] of a server.
 pub(crate) async fn fetch_version(server: &Https, path: &str) -> Result<KubernetesVersion> {
-    let document: VersionDocument = protocol::call(server, Request::get(path).body(Bytes::new())?).await?;
+    let document: VersionDocument = protocol::get(server, path).await?;
     let release = document.git_version.split('+').next().unwrap_or_default();
     Ok(release.parse().map_err(|_| VersionError::UnsupportedRecord(release.into()))?)
 }

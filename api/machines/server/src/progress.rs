@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
 use futures_util::future::join_all;
-use http::Request;
 use kelson_common::prometheus::TextWriter;
 use kelson_node::discovery::CA_GENERATION;
 use kelson_node::objects::REAL_LABEL;
@@ -44,8 +42,7 @@ async fn failures_at(context: &ServerContext, member: &Member) -> Result<Vec<Str
         return Ok(context.health.key_failures());
     }
     let server = context.connect(member.client_urls.first().context("it has never started")?)?;
-    let request = Request::get(format!("{KEY_FAILURES_PATH}/own")).body(Bytes::new())?;
-    tokio::time::timeout(CALL_TIMEOUT, protocol::call(&server, request)).await?
+    tokio::time::timeout(CALL_TIMEOUT, protocol::get(&server, &format!("{KEY_FAILURES_PATH}/own"))).await?
 }
 
 /// Appends this server's metrics of rotations.

@@ -136,6 +136,11 @@ pub async fn call<T: DeserializeOwned>(server: &dyn Transport, request: Request<
     serde_json::from_slice(&send(server, request).await?).context("the server's response is malformed")
 }
 
+/// [`call`] with a `GET` of `path`.
+pub async fn get<T: DeserializeOwned>(server: &dyn Transport, path: &str) -> Result<T> {
+    call(server, Request::get(path).body(Bytes::new())?).await
+}
+
 /// Boxed, so that only this crate compiles it.
 #[inline(never)]
 fn send(server: &dyn Transport, request: Request<Bytes>) -> BoxFuture<'_, Result<Bytes>> {

@@ -5,8 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use bytes::Bytes;
-use http::Request;
 use kelson_common::failpoint;
 use kelson_kube::KubernetesVersion;
 use kelson_kube::interceptor::decode_stored;
@@ -134,7 +132,7 @@ impl VersionMove<'_> {
         // API servers may be only one minor version apart.
         let served = fetch_version(&server, SERVED_PATH).await?;
         ensure!(served.minor >= present.minor, "it still serves {served}: restart it");
-        protocol::call(&server, Request::get(format!("{KUBERNETES_PATH}/{wanted}")).body(Bytes::new())?).await
+        protocol::get(&server, &format!("{KUBERNETES_PATH}/{wanted}")).await
     }
 
     async fn check_kubelets(&self, wanted: KubernetesVersion) -> Result<()> {

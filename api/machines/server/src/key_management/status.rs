@@ -3,9 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
 use futures_util::future::join_all;
-use http::Request;
 use kelson_node::discovery::ACCOUNT_KEY;
 use kelson_raft::Member;
 use kelson_wire::kube::timestamp;
@@ -86,6 +84,5 @@ pub fn own_uses(context: &ServerContext) -> KeyUses {
 
 async fn uses_at(context: &ServerContext, member: &Member) -> Result<KeyUses> {
     let server = context.connect(member.client_urls.first().context("it has never started")?)?;
-    let request = Request::get(KEY_USES_PATH).body(Bytes::new())?;
-    tokio::time::timeout(CALL_TIMEOUT, protocol::call(&server, request)).await?
+    tokio::time::timeout(CALL_TIMEOUT, protocol::get(&server, KEY_USES_PATH)).await?
 }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use http::Request;
 use kelson_kube::KubernetesVersion;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
@@ -39,8 +37,7 @@ pub async fn versions(context: &ServerContext) -> Result<Versions, Refusal> {
 
 async fn served(context: &ServerContext, url: &str) -> Option<String> {
     let server = context.connect(url).ok()?;
-    let request = Request::get(SERVED_PATH).body(Bytes::new()).ok()?;
-    Some(timeout(PROBE_TIMEOUT, protocol::call::<Versions>(&server, request)).await.ok()?.ok()?.git_version)
+    Some(timeout(PROBE_TIMEOUT, protocol::get::<Versions>(&server, SERVED_PATH)).await.ok()?.ok()?.git_version)
 }
 
 /// Fails unless this server's release has the version, and its flags suit it.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use kelson_clusters::logs::collector::rotated;
+use kelson_common::file::unless_absent;
 
 /// The files of the node in the root of a VM.
 pub const NODE_FOLDER: &str = "/var/lib/kelson/node";
@@ -87,10 +88,8 @@ pub fn open_log(log: &Path) -> Result<File> {
 
 /// Deletes a folder with its content, if it exists.
 pub async fn remove_folder(folder: &Path) -> Result<()> {
-    match tokio::fs::remove_dir_all(folder).await {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        removed => removed.with_context(|| format!("cannot delete {}", folder.display())),
-    }
+    let removed = unless_absent(tokio::fs::remove_dir_all(folder).await);
+    removed.map(drop).with_context(|| format!("cannot delete {}", folder.display()))
 }
 
 /// Whether a name from a cluster's objects is one plain component of a path.

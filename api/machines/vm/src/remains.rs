@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
-use kelson_common::file::replace_private;
+use kelson_common::file::{replace_private, unless_absent};
 
 use crate::cgroup;
 use crate::folder::{ClusterFolder, remove_folder};
@@ -19,10 +19,8 @@ pub fn claim(folder: &ClusterFolder, groups: &[PathBuf]) -> Result<()> {
 /// Removes processes, control groups, link, routes, rules and root file systems. Disks stay.
 pub async fn remove(folder: &ClusterFolder) -> Result<()> {
     let file = folder.claims();
-    let groups: Vec<PathBuf> = match std::fs::read(&file) {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        text => serde_json::from_slice(&text?).with_context(|| file.display().to_string())?,
-    };
+    let Some(text) = unless_absent(std::fs::read(&file))? else { return Ok(()) };
+    let groups: Vec<PathBuf> = serde_json::from_slice(&text).with_context(|| file.display().to_string())?;
     cgroup::remove(&groups).await?;
     // The link goes first: it must not be there without its rules.
     NetworkNamespace::MACHINE.delete_link(&machine_rules::link(&folder.uid())).await?;

@@ -5,16 +5,14 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 
-use kelson_common::file::{replace_private, sync_parent};
+use kelson_common::file::{replace_private, sync_parent, unless_absent};
 
 use crate::error::BackupError;
 
 /// Names and sizes of the files. A missing folder has none.
 pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
-    let entries = match fs::read_dir(folder) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(BackupError::at("cannot read", folder))?,
-    };
+    let entries = unless_absent(fs::read_dir(folder)).map_err(BackupError::at("cannot read", folder))?;
+    let Some(entries) = entries else { return Ok(Vec::new()) };
     let mut files = Vec::new();
     for entry in entries {
         match entry.and_then(|entry| Ok((entry.file_name(), entry.metadata()?.len()))) {
@@ -31,10 +29,8 @@ pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
 /// The first `max_bytes` of a file; `None` if it is missing.
 pub fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, BackupError> {
     let mut content = Vec::new();
-    match File::open(path).and_then(|file| file.take(max_bytes).read_to_end(&mut content)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        read => read.map(|_| Some(content)).map_err(BackupError::at("cannot read", path)),
-    }
+    let read = File::open(path).and_then(|file| file.take(max_bytes).read_to_end(&mut content));
+    unless_absent(read.map(|_| content)).map_err(BackupError::at("cannot read", path))
 }
 
 /// Creates or replaces a small private file.

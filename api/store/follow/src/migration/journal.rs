@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use kelson_common::failpoint;
-use kelson_common::file::{replace_private, sync_parent};
+use kelson_common::file::{replace_private, sync_parent, unless_absent};
 use serde::{Deserialize, Serialize};
 
 use crate::change::AuthVersion;
@@ -42,10 +42,8 @@ impl Journal {
 
     pub fn load(data_dir: &Path) -> Result<Option<Journal>> {
         let path = Journal::path(data_dir);
-        match std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            loaded => loaded.map(Some).map_err(Error::at("cannot read", &path)),
-        }
+        let loaded = std::fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        unless_absent(loaded).map_err(Error::at("cannot read", &path))
     }
 
     pub fn save(&self, data_dir: &Path) -> Result<()> {

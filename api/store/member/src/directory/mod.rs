@@ -10,6 +10,7 @@ use std::path::Path;
 use adopt::adopt;
 use etcd::MEMBER;
 pub use etcd::{EtcdDirectory, EtcdDirectoryError};
+use kelson_common::file::unless_absent;
 use kelson_common::umask;
 use serde_json::Value as Json;
 
@@ -76,13 +77,8 @@ pub fn prepare(settings: &MemberSettings) -> Result<DirectoryState, String> {
 }
 
 fn names(path: &Path) -> Result<Vec<String>, String> {
-    let listed = match std::fs::read_dir(path) {
-        Ok(listed) => listed,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => {
-            return Err(format!("failed to list data directory: open {}: {}", path.display(), plain(&error)));
-        }
-    };
+    let failed = |error| format!("failed to list data directory: open {}: {}", path.display(), plain(&error));
+    let Some(listed) = unless_absent(std::fs::read_dir(path)).map_err(failed)? else { return Ok(Vec::new()) };
     let mut names: Vec<_> = listed.flatten().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
     names.sort();
     Ok(names)

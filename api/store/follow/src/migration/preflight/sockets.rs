@@ -4,6 +4,8 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::{fs, io};
 
+use kelson_common::file::unless_absent;
+
 /// States in the kernel's tables.
 const ESTABLISHED: &str = "01";
 const LISTEN: &str = "0A";
@@ -47,10 +49,7 @@ pub(super) fn own_process() -> Option<u32> {
 
 pub(super) fn list() -> io::Result<Vec<TcpSocket>> {
     let ipv4 = fs::read_to_string("/proc/net/tcp")?;
-    let ipv6 = match fs::read_to_string("/proc/net/tcp6") {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-        table => table?,
-    };
+    let ipv6 = unless_absent(fs::read_to_string("/proc/net/tcp6"))?.unwrap_or_default();
     let processes = processes_by_inode()?;
     Ok(ipv4.lines().chain(ipv6.lines()).filter_map(|line| parse(line, &processes)).collect())
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kelson_common::umask;
+use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::process::{Child, Command};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -146,21 +147,14 @@ fn restore_umask(command: &mut Command) {
 
 /// Makes the kernel end the program when this process ends, however that happens.
 fn end_with_parent(command: &mut Command) {
-    let request = || {
-        // SAFETY: prctl(2) is a system call. With this option it accesses no memory.
-        match unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGTERM as libc::c_ulong) } {
-            0 => Ok(()),
-            _ => Err(std::io::Error::last_os_error()),
-        }
-    };
-    // SAFETY: the closure makes one system call and reads `errno`. It neither allocates nor takes locks.
-    unsafe { command.pre_exec(request) };
+    // SAFETY: the closure makes one system call. It neither allocates nor takes locks.
+    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
 }
 
 async fn end(name: &str, mut child: Child) -> Result<()> {
     if let Some(id) = child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw) {
         // It may have ended just now.
-        let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
+        let _ = rustix::process::kill_process(id, Signal::TERM);
     }
     if tokio::time::timeout(STOP, child.wait()).await.is_err() {
         tracing::warn!("{name} did not end within {} s and is killed", STOP.as_secs());

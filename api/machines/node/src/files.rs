@@ -33,6 +33,14 @@ image_pull_with_sync_fs = true
 use_local_image_pull = true
 ";
 
+/// Replaces a file by one that its owner alone can read. An equal one stays, also on a full disk.
+pub(crate) fn replace(file: &Path, text: &str) -> Result<()> {
+    if std::fs::read(file).is_ok_and(|present| present == text.as_bytes()) {
+        return Ok(());
+    }
+    replace_private(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
 /// Paths in the node's folder.
 #[derive(Clone, Debug)]
 pub struct NodeLayout {
@@ -110,11 +118,7 @@ impl NodeLayout {
 
     /// Replaces a configuration file by one that its owner alone can read. An equal one stays, also on a full disk.
     pub(crate) fn write(&self, name: &str, text: &str) -> Result<()> {
-        let file = self.config(name);
-        if std::fs::read(&file).is_ok_and(|present| present == text.as_bytes()) {
-            return Ok(());
-        }
-        replace_private(&file, text).with_context(|| format!("cannot write {}", file.display()))
+        replace(&self.config(name), text)
     }
 
     pub(crate) fn write_proxy_token(&self, token: &str) -> Result<()> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use kelson_common::cidr::IpNet;
-use kelson_common::file::{replace_private, unless_absent};
+use kelson_common::file::unless_absent;
 
 use super::cri::RuntimeEndpoint;
 use crate::features::PodNetwork;
@@ -51,7 +51,7 @@ fn is_same(one: &RuntimeEndpoint, other: &RuntimeEndpoint) -> bool {
 /// # Errors
 /// A file cannot be written.
 pub async fn attach(endpoint: &RuntimeEndpoint, layout: &NodeLayout, network: PodNetwork) -> Result<()> {
-    replace(&layout.runtime_record(), &endpoint.to_string())?;
+    files::replace(&layout.runtime_record(), &endpoint.to_string())?;
     if network == PodNetwork::External {
         remove_network()?;
     }
@@ -75,7 +75,7 @@ pub fn publish_network(layout: &NodeLayout, ranges: &[IpNet]) -> Result<()> {
         return Ok(());
     }
     std::fs::create_dir_all(NETWORK_FOLDER).with_context(|| format!("cannot create {NETWORK_FOLDER}"))?;
-    replace(&Path::new(NETWORK_FOLDER).join(NETWORK_NAME), &files::filled_network(layout, ranges)?)
+    files::replace(&Path::new(NETWORK_FOLDER).join(NETWORK_NAME), &files::filled_network(layout, ranges)?)
 }
 
 /// Removes the pods, and then the configuration of their network, which the runtime needs for that.
@@ -120,12 +120,4 @@ pub fn other_network(folder: &Path) -> Option<String> {
     names
         .filter(|name| name != NETWORK_NAME && [".conf", ".conflist", ".json"].iter().any(|end| name.ends_with(end)))
         .min()
-}
-
-/// An equal file stays, also on a full disk.
-fn replace(file: &Path, text: &str) -> Result<()> {
-    if std::fs::read_to_string(file).is_ok_and(|present| present == text) {
-        return Ok(());
-    }
-    replace_private(file, text).with_context(|| format!("cannot write {}", file.display()))
 }

@@ -340,6 +340,7 @@ impl<'a> Driver<'a> {
             outcome.log = self.recorder.redact(&self.supervisor.log());
             outcome.timeline = timeline::merge(self.supervisor.events, &requests);
         }
-        RunOutcome { observation: self.recorder.finish(), fired: self.supervisor.fired, times: self.times, ..outcome }
+        let observation = self.recorder.observation();
+        RunOutcome { observation, fired: self.supervisor.fired, times: self.times, ..outcome }
     }
 }

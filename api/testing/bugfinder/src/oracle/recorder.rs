@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use kelson_wire::store::{Change, Changes, ListOptions, Store};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::history::History;
 use super::ignore::Ignore;
@@ -28,7 +28,7 @@ pub(crate) struct Recorder {
     store: Arc<dyn Store>,
     history: Arc<Mutex<History>>,
     progress: watch::Receiver<Progress>,
-    task: JoinHandle<()>,
+    _task: AbortOnDropHandle<()>,
 }
 
 impl Recorder {
@@ -49,7 +49,7 @@ impl Recorder {
                 sender.send_modify(|progress| *progress = Err(format!("{error:#}")));
             }
         });
-        Ok(Recorder { store, history, progress, task })
+        Ok(Recorder { store, history, progress, _task: AbortOnDropHandle::new(task) })
     }
 
     /// When any client last changed a field that is not ignored.
@@ -75,10 +75,6 @@ impl Recorder {
         self.history.lock().observation.clone()
     }
 
-    pub(crate) fn finish(self) -> Observation {
-        self.observation()
-    }
-
     /// The text without the values that any Secret has had during the run.
     pub(crate) fn redact(&self, text: &str) -> String {
         self.history.lock().observation.secrets.redact(text)
@@ -96,12 +92,6 @@ impl Recorder {
             let _ = tokio::time::timeout(PROGRESS_INTERVAL, reached).await;
         }
         anyhow::bail!("the watch of the cluster did not reach revision {newest}; try fewer --jobs")
-    }
-}
-
-impl Drop for Recorder {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

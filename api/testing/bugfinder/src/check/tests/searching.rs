@@ -39,7 +39,7 @@ impl Runner for Model<'_> {
         let baseline = request.baseline.filter(|_| !request.faults.is_empty());
         Ok(RunOutcome {
             findings: baseline.map_or(Vec::new(), |baseline| baseline.judge_last(&recorder.observation())),
-            observation: recorder.finish(),
+            observation: recorder.observation(),
             fired: request.faults.iter().map(|fault| fault.kind != FaultKind::Throttle).collect(),
             times: vec![Default::default()],
             writes: ["a", "b", "c"].map(|name| seen("update", name, 1)).into(),

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use kelson_objects::kubeconfig::{Config, Entry};
 use kelson_objects::{List, Object};
 use serde_json::{Value, json};
@@ -209,9 +209,7 @@ fn check_replaceable(file: &Path, config: &Config, name: &str, server: Option<&s
         Some(context) => !is_own(context),
         None => contexts.iter().any(uses_name) && !contexts.iter().any(is_own),
     };
-    if is_foreign {
-        bail!("{} uses the name {name:?} for another cluster: {remedy}", file.display());
-    }
+    ensure!(!is_foreign, "{} uses the name {name:?} for another cluster: {remedy}", file.display());
     Ok(())
 }
 

@@ -85,10 +85,8 @@ impl CertificateFiles {
                 tokio::time::sleep(INTERVAL).await;
                 tokio::task::spawn_blocking(move || self.poll(&gateway, &tls)).await
             };
-            match stop.run_until_cancelled(poll).await {
-                Some(files) => self = files?,
-                None => return Ok(()),
-            }
+            let Some(files) = stop.run_until_cancelled(poll).await else { return Ok(()) };
+            self = files?;
         }
     }
 

@@ -76,13 +76,8 @@ impl Components {
         };
         if let Some(config) = self.controllers {
             let client = client("system:kube-controller-manager", "kube-controller-manager");
-            let controllers = kelson_controllers::run_with(
-                client,
-                config,
-                standalone::controller_features(self.gates),
-                tasks.token(),
-            );
-            start_task(tasks, "controllers", controllers);
+            let features = standalone::controller_features(self.gates);
+            start_task(tasks, "controllers", kelson_controllers::run_with(client, config, features, tasks.token()));
         }
         if self.has_scheduler {
             let client = client("system:kube-scheduler", "kube-scheduler");

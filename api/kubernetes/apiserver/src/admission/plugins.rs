@@ -3,7 +3,7 @@
 use kelson_schema::features::{FeatureGates, Gate};
 
 /// Every plugin of kube-apiserver, in the order in which they run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 pub enum Plugin {
     AlwaysAdmit,
     NamespaceAutoProvision,
@@ -48,71 +48,41 @@ pub enum Plugin {
     AlwaysDeny,
 }
 
-use Plugin::{
-    AlwaysAdmit, AlwaysDeny, AlwaysPullImages, CertificateApproval, CertificateSigning, CertificateSubjectRestriction,
-    ClusterTrustBundleAttest, DefaultIngressClass, DefaultStorageClass, DefaultTolerationSeconds,
-    DenyServiceExternalIPs, EventRateLimit, ExtendedResourceToleration, ImagePolicyWebhook, JobValidation,
-    LimitPodHardAntiAffinityTopology, LimitRanger, MutatingAdmissionPolicy, MutatingAdmissionWebhook,
-    NamespaceAutoProvision, NamespaceExists, NamespaceLifecycle, NodeDeclaredFeatureValidator, NodeRestriction,
-    OwnerReferencesPermissionEnforcement, PersistentVolumeClaimResize, PodGroupProtection, PodGroupWorkloadExists,
-    PodNodeSelector, PodResizeValidator, PodSecurity, PodTolerationRestriction, PodTopologyLabels, Priority,
-    ResourceQuota, RuntimeClass, ServiceAccount, StorageObjectInUseProtection, TaintNodesByCondition,
-    ValidatingAdmissionPolicy, ValidatingAdmissionWebhook,
-};
-
-/// The plugins that run unless they are disabled.
+/// The plugins that run unless they are disabled. The others run if they are enabled.
 const DEFAULT: [Plugin; 27] = [
-    NamespaceLifecycle,
-    LimitRanger,
-    ServiceAccount,
-    TaintNodesByCondition,
-    PodSecurity,
-    Priority,
-    DefaultTolerationSeconds,
-    DefaultStorageClass,
-    StorageObjectInUseProtection,
-    PodGroupProtection,
-    PersistentVolumeClaimResize,
-    RuntimeClass,
-    CertificateApproval,
-    CertificateSigning,
-    ClusterTrustBundleAttest,
-    CertificateSubjectRestriction,
-    DefaultIngressClass,
-    PodTopologyLabels,
-    PodGroupWorkloadExists,
-    NodeDeclaredFeatureValidator,
-    JobValidation,
-    PodResizeValidator,
-    MutatingAdmissionPolicy,
-    MutatingAdmissionWebhook,
-    ValidatingAdmissionPolicy,
-    ValidatingAdmissionWebhook,
-    ResourceQuota,
-];
-
-/// The plugins that run if they are enabled.
-const OPTIONAL: [Plugin; 14] = [
-    ImagePolicyWebhook,
-    EventRateLimit,
-    AlwaysAdmit,
-    NamespaceAutoProvision,
-    NamespaceExists,
-    NodeRestriction,
-    AlwaysPullImages,
-    PodNodeSelector,
-    PodTolerationRestriction,
-    ExtendedResourceToleration,
-    OwnerReferencesPermissionEnforcement,
-    DenyServiceExternalIPs,
-    LimitPodHardAntiAffinityTopology,
-    AlwaysDeny,
+    Plugin::NamespaceLifecycle,
+    Plugin::LimitRanger,
+    Plugin::ServiceAccount,
+    Plugin::TaintNodesByCondition,
+    Plugin::PodSecurity,
+    Plugin::Priority,
+    Plugin::DefaultTolerationSeconds,
+    Plugin::DefaultStorageClass,
+    Plugin::StorageObjectInUseProtection,
+    Plugin::PodGroupProtection,
+    Plugin::PersistentVolumeClaimResize,
+    Plugin::RuntimeClass,
+    Plugin::CertificateApproval,
+    Plugin::CertificateSigning,
+    Plugin::ClusterTrustBundleAttest,
+    Plugin::CertificateSubjectRestriction,
+    Plugin::DefaultIngressClass,
+    Plugin::PodTopologyLabels,
+    Plugin::PodGroupWorkloadExists,
+    Plugin::NodeDeclaredFeatureValidator,
+    Plugin::JobValidation,
+    Plugin::PodResizeValidator,
+    Plugin::MutatingAdmissionPolicy,
+    Plugin::MutatingAdmissionWebhook,
+    Plugin::ValidatingAdmissionPolicy,
+    Plugin::ValidatingAdmissionWebhook,
+    Plugin::ResourceQuota,
 ];
 
 impl Plugin {
     /// The plugin with this name.
     pub fn parse(name: &str) -> Option<Plugin> {
-        DEFAULT.into_iter().chain(OPTIONAL).find(|plugin| format!("{plugin:?}") == name)
+        serde_json::from_value(name.into()).ok()
     }
 }
 
@@ -146,9 +116,9 @@ impl PluginSet {
     /// This set without the plugins whose feature is off, or that the version lacks.
     pub fn gated(self, gates: &FeatureGates) -> PluginSet {
         let conditional = [
-            (PodTopologyLabels, gates.is_on(Gate::PodTopologyLabelsAdmission)),
-            (NodeDeclaredFeatureValidator, gates.is_on(Gate::NodeDeclaredFeatures)),
-            (PodResizeValidator, gates.emulated_minor() >= 36),
+            (Plugin::PodTopologyLabels, gates.is_on(Gate::PodTopologyLabelsAdmission)),
+            (Plugin::NodeDeclaredFeatureValidator, gates.is_on(Gate::NodeDeclaredFeatures)),
+            (Plugin::PodResizeValidator, gates.emulated_minor() >= 36),
         ];
         let off = conditional.into_iter().filter(|(_, is_on)| !is_on);
         PluginSet(off.fold(self.0, |set, (plugin, _)| set & !PluginSet::bit(plugin)))
@@ -166,6 +136,7 @@ impl PluginSet {
 
 #[cfg(test)]
 mod tests {
+    use super::Plugin::{AlwaysDeny, AlwaysPullImages, LimitRanger, ServiceAccount};
     use super::*;
 
     #[test]

@@ -26,7 +26,7 @@ pub struct Path<'a> {
     segment: Segment<'a>,
 }
 
-impl<'a> Path<'a> {
+impl Path<'_> {
     /// The object itself.
     pub const ROOT: Path<'static> = Path { parent: None, segment: Segment::Root };
 
@@ -36,18 +36,12 @@ impl<'a> Path<'a> {
     }
 
     /// The path one step further.
-    pub fn push<'b>(&'b self, segment: Segment<'b>) -> Path<'b>
-    where
-        'a: 'b,
-    {
+    pub fn push<'b>(&'b self, segment: Segment<'b>) -> Path<'b> {
         Path { parent: Some(self), segment }
     }
 
     /// A field below this path.
-    pub fn field<'b>(&'b self, name: &'b str) -> Path<'b>
-    where
-        'a: 'b,
-    {
+    pub fn field<'b>(&'b self, name: &'b str) -> Path<'b> {
         self.push(Segment::Field(name))
     }
 
@@ -62,10 +56,7 @@ impl<'a> Path<'a> {
     }
 
     /// An entry of the map at this path, written `[key]`.
-    pub fn entry<'b>(&'b self, key: &'b str) -> Path<'b>
-    where
-        'a: 'b,
-    {
+    pub fn entry<'b>(&'b self, key: &'b str) -> Path<'b> {
         self.push(Segment::Entry(key))
     }
 

@@ -47,7 +47,6 @@ fn validate(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Data"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct ConfigMapView<'a> {
     metadata: Meta<'a>,
     #[serde(deserialize_with = "null_default")]

@@ -40,7 +40,6 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct ControllerRevisionView<'a> {
     metadata: OwnedMeta<'a>,
     revision: i64,
@@ -66,7 +65,6 @@ impl<'a> View<'a> for ControllerRevisionView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct OwnedMeta<'a> {
     name: Text<'a>,
     creation_timestamp: Option<Text<'a>>,
@@ -74,7 +72,6 @@ struct OwnedMeta<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct OwnerView<'a> {
     api_version: Text<'a>,
     kind: Text<'a>,

@@ -171,7 +171,6 @@ const COLUMNS: &[Column] =
     &[Column::NAME, Column::string("AddressType"), Column::string("Ports"), Column::string("Endpoints"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct EndpointSliceView<'a> {
     metadata: Meta<'a>,
     address_type: Text<'a>,
@@ -198,7 +197,6 @@ impl<'a> View<'a> for EndpointSliceView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct EndpointView<'a> {
     addresses: Vec<Text<'a>>,
 }

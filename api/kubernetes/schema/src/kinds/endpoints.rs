@@ -71,7 +71,6 @@ fn warn(endpoints: &Value, warnings: &mut Warnings) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Endpoints"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct EndpointsView<'a> {
     metadata: Meta<'a>,
     subsets: Vec<SubsetView<'a>>,
@@ -96,7 +95,6 @@ impl<'a> View<'a> for EndpointsView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct SubsetView<'a> {
     addresses: Vec<AddressView<'a>>,
     ports: Vec<PortView<'a>>,

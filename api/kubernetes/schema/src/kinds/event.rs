@@ -215,7 +215,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[json_view]
-#[derive(Debug)]
 struct EventView<'a> {
     metadata: Meta<'a>,
     involved_object: ObjectReference<'a>,
@@ -273,7 +272,6 @@ impl<'a> View<'a> for EventView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ObjectReference<'a> {
     kind: Text<'a>,
     name: Text<'a>,
@@ -281,14 +279,12 @@ struct ObjectReference<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct EventSource<'a> {
     component: Text<'a>,
     host: Text<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct EventSeries<'a> {
     count: i64,
     last_observed_time: Option<Text<'a>>,

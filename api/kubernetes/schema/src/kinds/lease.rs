@@ -62,7 +62,6 @@ fn validate(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Holder"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct LeaseView<'a> {
     metadata: Meta<'a>,
     spec: LeaseSpec<'a>,
@@ -76,7 +75,6 @@ impl<'a> View<'a> for LeaseView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct LeaseSpec<'a> {
     holder_identity: Option<Text<'a>>,
 }

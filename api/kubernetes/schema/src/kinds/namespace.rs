@@ -104,7 +104,6 @@ fn validate_status(object: &Value, errors: &mut Errors) {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Status"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct NamespaceView<'a> {
     metadata: Meta<'a>,
     status: NamespaceStatus<'a>,
@@ -117,7 +116,6 @@ impl<'a> View<'a> for NamespaceView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NamespaceStatus<'a> {
     phase: Text<'a>,
 }

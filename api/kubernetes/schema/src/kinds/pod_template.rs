@@ -42,7 +42,6 @@ const COLUMNS: &[Column] =
     &[Column::NAME, Column::string("Containers"), Column::string("Images"), Column::string("Pod Labels")];
 
 #[json_view]
-#[derive(Debug)]
 struct PodTemplateView<'a> {
     metadata: Meta<'a>,
     template: TemplateView<'a>,

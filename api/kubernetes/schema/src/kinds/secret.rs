@@ -161,7 +161,6 @@ fn key_pair(data: &Value) -> Result<(), String> {
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Type"), Column::string("Data"), Column::AGE];
 
 #[json_view]
-#[derive(Debug)]
 struct SecretView<'a> {
     metadata: Meta<'a>,
     #[serde(rename = "type")]

@@ -41,7 +41,6 @@ const WITH_SECRETS: Table =
     Table::new(&[Column::NAME, Column::string("Secrets").with(|row| row.count("/secrets")), Column::AGE]);
 
 #[json_view]
-#[derive(Debug)]
 struct ServiceAccountView<'a> {
     metadata: Meta<'a>,
 }

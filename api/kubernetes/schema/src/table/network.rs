@@ -8,7 +8,6 @@ use super::view::{Text, or};
 const SHOWN: usize = 3;
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct PortView<'a> {
     pub port: Option<i64>,
     pub node_port: i64,
@@ -17,7 +16,6 @@ pub(crate) struct PortView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct AddressView<'a> {
     pub ip: Text<'a>,
     pub hostname: Text<'a>,

@@ -46,7 +46,6 @@ pub(crate) fn read<'a, V: View<'a>>(text: &'a [u8], now: SystemTime) -> Option<V
 
 /// A kind that has no columns of its own.
 #[json_view]
-#[derive(Debug)]
 pub(super) struct PlainView<'a> {
     metadata: Meta<'a>,
 }
@@ -95,7 +94,6 @@ pub(crate) fn or<'b>(text: &'b str, other: &'b str) -> &'b str {
 pub(crate) type Labels<'a> = BTreeMap<Text<'a>, Text<'a>>;
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct Meta<'a> {
     pub name: Text<'a>,
     pub creation_timestamp: Option<Text<'a>>,
@@ -109,7 +107,6 @@ impl Meta<'_> {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct Condition<'a> {
     #[serde(rename = "type")]
     pub kind: Text<'a>,
@@ -123,7 +120,6 @@ pub(crate) fn is_true(conditions: &[Condition<'_>], kind: &str) -> bool {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct Container<'a> {
     pub name: Text<'a>,
     pub image: Text<'a>,
@@ -143,7 +139,6 @@ pub(crate) fn format_labels(labels: &Labels<'_>) -> String {
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct Selector<'a> {
     #[serde(deserialize_with = "null_default")]
     match_labels: Labels<'a>,
@@ -151,7 +146,6 @@ pub(crate) struct Selector<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Requirement<'a> {
     key: Text<'a>,
     operator: Text<'a>,

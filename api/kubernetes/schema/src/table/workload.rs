@@ -8,21 +8,18 @@ use kelson_wire::kube::meta::null_default;
 use super::view::{Cells, Container, Labels, Meta, Selector, ViewedRow, format_selector, layout, or};
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct TemplateView<'a> {
     pub metadata: TemplateMeta<'a>,
     pub spec: TemplateSpec<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct TemplateMeta<'a> {
     #[serde(deserialize_with = "null_default")]
     pub labels: Labels<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct TemplateSpec<'a> {
     pub containers: Vec<Container<'a>>,
     #[serde(deserialize_with = "null_default")]
@@ -31,7 +28,6 @@ pub(crate) struct TemplateSpec<'a> {
 
 /// The part of `spec` that the workloads share.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct WorkloadSpec<'a> {
     pub replicas: Option<i64>,
     pub completions: Option<i64>,
@@ -50,7 +46,6 @@ impl WorkloadSpec<'_> {
 
 /// A DaemonSet, Deployment or ReplicaSet.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct WorkloadView<'a> {
     pub metadata: Meta<'a>,
     pub spec: WorkloadSpec<'a>,
@@ -59,7 +54,6 @@ pub(crate) struct WorkloadView<'a> {
 
 /// The counters of the three kinds. Each has some of them.
 #[json_view]
-#[derive(Debug)]
 pub(crate) struct WorkloadStatus {
     pub replicas: i64,
     pub ready_replicas: i64,

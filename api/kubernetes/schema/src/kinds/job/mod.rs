@@ -458,7 +458,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[json_view]
-#[derive(Debug)]
 struct JobView<'a> {
     metadata: Meta<'a>,
     spec: WorkloadSpec<'a>,
@@ -512,7 +511,6 @@ impl<'a> View<'a> for JobView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct JobStatus<'a> {
     succeeded: i64,
     start_time: Option<Text<'a>>,

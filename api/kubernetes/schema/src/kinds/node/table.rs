@@ -26,7 +26,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[json_view]
-#[derive(Debug)]
 struct NodeView<'a> {
     metadata: NodeMeta<'a>,
     spec: NodeSpec,
@@ -90,7 +89,6 @@ impl<'a> View<'a> for NodeView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NodeMeta<'a> {
     name: Text<'a>,
     creation_timestamp: Option<Text<'a>>,
@@ -99,13 +97,11 @@ struct NodeMeta<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NodeSpec {
     unschedulable: bool,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NodeStatus<'a> {
     conditions: Vec<Condition<'a>>,
     addresses: Vec<NodeAddress<'a>>,
@@ -113,7 +109,6 @@ struct NodeStatus<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NodeAddress<'a> {
     #[serde(rename = "type")]
     kind: Text<'a>,
@@ -121,7 +116,6 @@ struct NodeAddress<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct NodeInfo<'a> {
     kubelet_version: Text<'a>,
     os_image: Text<'a>,

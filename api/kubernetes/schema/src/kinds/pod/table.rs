@@ -25,7 +25,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[json_view]
-#[derive(Debug)]
 struct PodView<'a> {
     metadata: Meta<'a>,
     spec: PodSpec<'a>,
@@ -159,7 +158,6 @@ impl<'a> View<'a> for PodView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct PodSpec<'a> {
     containers: Vec<Container<'a>>,
     init_containers: Vec<Container<'a>>,
@@ -168,13 +166,11 @@ struct PodSpec<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ReadinessGate<'a> {
     condition_type: Text<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct PodStatus<'a> {
     phase: Text<'a>,
     reason: Text<'a>,
@@ -189,7 +185,6 @@ struct PodStatus<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ContainerStatus<'a> {
     name: Text<'a>,
     ready: bool,
@@ -200,7 +195,6 @@ struct ContainerStatus<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ContainerState<'a> {
     waiting: Option<Waiting<'a>>,
     running: Option<Running>,
@@ -208,7 +202,6 @@ struct ContainerState<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct Waiting<'a> {
     reason: Text<'a>,
 }
@@ -217,7 +210,6 @@ struct Waiting<'a> {
 struct Running {}
 
 #[json_view]
-#[derive(Debug)]
 struct Terminated<'a> {
     reason: Text<'a>,
     exit_code: i64,

@@ -23,7 +23,6 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[json_view]
-#[derive(Debug)]
 struct ServiceView<'a> {
     metadata: Meta<'a>,
     spec: ServiceSpec<'a>,
@@ -75,7 +74,6 @@ impl<'a> View<'a> for ServiceView<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ServiceSpec<'a> {
     #[serde(rename = "type")]
     kind: Text<'a>,
@@ -92,13 +90,11 @@ struct ServiceSpec<'a> {
 }
 
 #[json_view]
-#[derive(Debug)]
 struct ServiceStatus<'a> {
     load_balancer: LoadBalancer<'a>,
 }
 
 #[json_view]
-#[derive(Debug)]
 struct LoadBalancer<'a> {
     ingress: Vec<AddressView<'a>>,
 }

@@ -5,23 +5,26 @@
 //! ```text
 //! pub(crate) const STRATEGY: Strategy = Strategy {
 //!     generation: Generation::Spec,
-//!     validate,
-//!     table: Table::new(COLUMNS, cells),
+//!     validate_spec,
+//!     table: Table::new(COLUMNS),
 //!     ..Strategy::new("networking.k8s.io/v1", "IngressClass")
 //! };
 //! ```
 //!
 //! | request | steps, in this order |
 //! |---|---|
-//! | create | `defaults`, `resets_status`, `prepare_create`, `name_rule`, `validate`, `validate_create`, warnings |
-//! | update | `defaults`, `prepare_update`, `validate` (see `ratchets`), `validate_update`, `warn_update`, `warn` |
+//! | create | `defaults`, `resets_status`, `prepare_create`, `name_rule`, `validate*`, `validate_create`, warnings |
+//! | update | `defaults`, `prepare_update`, `validate*` (see `ratchets`), `immutable`, `validate_update`, warnings |
 //! | status | `defaults`, `prepare_status`, the checks of an update, `validate_status`, `validate_status_update` |
+//!
+//! `validate*` is `validate`, then `validate_spec`.
 
 use serde_json::{Map, Value};
 
 use crate::features::{FeatureGates, Gate};
 use crate::subresource::Subresource;
 use crate::table::Table;
+use crate::validate::check::Check;
 use crate::validate::meta::NameRule;
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, format};
@@ -93,19 +96,23 @@ pub struct Strategy {
     pub(crate) checks_metadata: bool,
     /// Whether finalizers need no domain.
     pub(crate) allows_any_finalizer: bool,
-    /// The rules of an object beyond its metadata.
+    /// The rules of an object beyond its metadata, if they read more than `spec`.
     pub(crate) validate: fn(&Value, &mut Errors),
+    /// The rules that read nothing but `spec`.
+    pub(crate) validate_spec: Check,
     /// The rules that only a new object has.
     pub(crate) validate_create: fn(&Value, &mut Errors),
     /// The updates that are checked beyond their metadata.
     pub(crate) revalidation: Revalidation,
-    /// Whether an update runs `validate`, and may keep the errors that the old object has. If not, `validate_update`
-    /// has all rules of an update.
+    /// Whether an update runs `validate` and `validate_spec`, and may keep the errors that the old object has. If not,
+    /// `validate_update` has all rules of an update.
     pub(crate) ratchets: bool,
-    /// What an update may not change.
+    /// Fields that keep their values, such as `type` or `spec.controller`.
+    pub(crate) immutable: &'static [&'static str],
+    /// What else an update may not change.
     pub(crate) validate_update: fn(&Value, &Value, &mut Errors),
     /// The rules of a written status. It may keep the errors that the old one has.
-    pub(crate) validate_status: fn(&Value, &mut Errors),
+    pub(crate) validate_status: Check,
     /// The rules of a written status that depend on the old one.
     pub(crate) validate_status_update: fn(&Value, &Value, &mut Errors),
     /// The members of the old `spec` that the rules of a status read, beside `kind` and both statuses. `None` if they
@@ -123,6 +130,8 @@ pub struct Strategy {
     pub(crate) warn_create: fn(&Value, &mut Warnings),
     /// Warnings about every update.
     pub(crate) warn_update: fn(&Value, &Value, &mut Warnings),
+    /// Warnings about a new object and about every update.
+    pub(crate) warn_write: fn(&Value, &mut Warnings),
     /// Warnings about a written status.
     pub(crate) warn_status: fn(&Value, &Value, &mut Warnings),
 
@@ -171,11 +180,13 @@ impl Strategy {
             checks_metadata: true,
             allows_any_finalizer: false,
             validate: |_, _| {},
+            validate_spec: |_, _, _| {},
             validate_create: |_, _| {},
             revalidation: Revalidation::Content,
             ratchets: true,
+            immutable: &[],
             validate_update: |_, _, _| {},
-            validate_status: |_, _| {},
+            validate_status: |_, _, _| {},
             validate_status_update: |_, _, _| {},
             status_inputs: None,
             subresources: &[],
@@ -183,6 +194,7 @@ impl Strategy {
             warn_input: |_, _| {},
             warn_create: |_, _| {},
             warn_update: |_, _, _| {},
+            warn_write: |_, _| {},
             warn_status: |_, _, _| {},
             table: Table::PLAIN,
         }

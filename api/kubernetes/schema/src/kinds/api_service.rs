@@ -9,8 +9,8 @@ use crate::defaults::edit::copy_metadata;
 use crate::strategy::Strategy;
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{present, problems, supported};
-use crate::validate::read::{boolean, child, int, list, text};
+use crate::validate::check::{present, problems, supported, within};
+use crate::validate::read::{boolean, child, list, text};
 use crate::validate::{Errors, Path, format, meta};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -68,10 +68,7 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
     problems(format::dns_1035_label(version), version, &path.field("version"), errors);
     for (name, max) in [("groupPriorityMinimum", MAX_GROUP_PRIORITY), ("versionPriority", MAX_VERSION_PRIORITY)] {
-        let priority = int(spec, name).unwrap_or(0);
-        if !(1..=max).contains(&priority) {
-            errors.invalid(&path.field(name), priority, format!("must be positive and less than {max}"));
-        }
+        within(spec, name, 1..=max, &format!("must be positive and less than {max}"), &path, errors);
     }
     let bundle = STANDARD.decode(text(spec, "caBundle")).map_or(0, |bundle| bundle.len());
     let is_insecure = boolean(spec, "insecureSkipTLSVerify");
@@ -90,18 +87,15 @@ fn validate(object: &Value, errors: &mut Errors) {
     let service_path = path.field("service");
     present(service, "namespace", &service_path, errors);
     present(service, "name", &service_path, errors);
-    let port = int(service, "port").unwrap_or(0);
-    if !(1..=65_535).contains(&port) {
-        let why = "port is not valid: must be between 1 and 65535, inclusive";
-        errors.invalid(&service_path.field("port"), port, why);
-    }
+    let why = "port is not valid: must be between 1 and 65535, inclusive";
+    within(service, "port", 1..=65_535, why, &service_path, errors);
     if is_insecure && bundle > 0 {
         errors.invalid(&insecure_path, true, "may not be true if caBundle is present");
     }
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
-    for (condition, path) in Path::ROOT.field("status.conditions").items(list(child(object, "status"), "conditions")) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    for (condition, path) in path.field("conditions").items(list(status, "conditions")) {
         supported(condition, "status", &["True", "False", "Unknown"], &path, errors);
     }
 }

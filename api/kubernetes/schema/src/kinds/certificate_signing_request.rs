@@ -14,7 +14,7 @@ use crate::defaults::edit::{copy_field, items_mut, keep_all_but, map_text, statu
 use crate::strategy::{SelectableField, Strategy, SubresourceStrategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table, duration};
-use crate::validate::check::{at_least, non_empty, one_of, present};
+use crate::validate::check::{at_least, non_empty, one_of, present, unique};
 use crate::validate::error::quote;
 use crate::validate::read::{child, list, text};
 use crate::validate::{Errors, Path, format, ratchet, signers};
@@ -25,7 +25,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_update,
     prepare_status,
     name_rule: format::path_segment,
-    validate,
+    validate_spec,
     subresources: &[APPROVAL, STATUS],
     table: Table::new(COLUMNS),
     ..Strategy::new("certificates.k8s.io/v1", "CertificateSigningRequest")
@@ -126,21 +126,17 @@ fn stamp_conditions(request: &mut Value, old: &Value) {
 }
 
 /// A new request. Its spec never changes.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     if let Err(why) = proves_key(text(spec, "request")) {
         errors.invalid(&path.field("request"), spec["request"].clone(), why);
     }
-    non_empty(spec, "usages", &path, errors);
+    non_empty(spec, "usages", "", path, errors);
     let mut seen = HashSet::new();
     for (at, usage) in list(spec, "usages").iter().filter_map(Value::as_str).enumerate() {
         if !USAGES.contains(&usage) {
             errors.not_supported(&path.field("usages").index(at), usage, &USAGES);
         }
-        if !seen.insert(usage) {
-            errors.duplicate(&path.field("usages").index(at), usage);
-        }
+        unique(usage, &mut seen, &path.field("usages").index(at), errors);
     }
     match text(spec, "signerName") {
         name @ "kubernetes.io/legacy-unknown" => {
@@ -150,7 +146,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         name => signers::signer_name(name, &path.field("signerName"), errors),
     }
     let detail = "may not specify a duration less than 600 seconds (10 minutes)";
-    at_least(spec, "expirationSeconds", 600, detail, &path, errors);
+    at_least(spec, "expirationSeconds", 600, detail, path, errors);
 }
 
 /// Checks that a request is signed with the key that it names.
@@ -196,9 +192,7 @@ fn conditions(status: &Value, errors: &mut Errors) {
         present(condition, "type", &path, errors);
         let values: &[&str] = if FINAL.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         one_of(condition, "status", values, &path, errors);
-        if !seen.insert(kind) {
-            errors.duplicate(&path.field("type"), kind);
-        }
+        unique(kind, &mut seen, &path.field("type"), errors);
         if FINAL[..2].contains(&kind) && FINAL[..2].iter().all(|decision| seen.contains(decision)) {
             errors.invalid(&list_path, kind, "Approved and Denied conditions are mutually exclusive");
         }

@@ -7,8 +7,7 @@ use kelson_wire::kube::meta::null_default;
 use serde_json::Value;
 
 use crate::strategy::Strategy;
-use crate::table::view::Keys;
-use crate::table::view::{self, Meta, View};
+use crate::table::view::{self, Keys, Meta, View};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::problems;
 use crate::validate::config_data::{DATA_MAX, decoded_length, keeps_data};

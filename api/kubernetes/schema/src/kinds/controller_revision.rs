@@ -9,13 +9,12 @@ use crate::strategy::Strategy;
 use crate::table::view::{self, Text, View};
 use crate::table::{Cells, Column, Table, duration};
 use crate::validate::check::non_negative;
-use crate::validate::meta::immutable;
 use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     validate,
     validate_create,
-    validate_update,
+    immutable: &["data"],
     table: Table::borrowed(COLUMNS, |text, now| view::read::<ControllerRevisionView<'_>>(text, now)),
     ..Strategy::new("apps/v1", "ControllerRevision")
 };
@@ -31,10 +30,6 @@ fn validate_create(object: &Value, errors: &mut Errors) {
         Value::Null => errors.required(&Path::ROOT.field("data"), "data is mandatory"),
         _ => errors.required(&Path::ROOT.field("data"), "data must be a valid JSON object"),
     }
-}
-
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    immutable(object, old, "data", &Path::ROOT, errors);
 }
 
 const COLUMNS: &[Column] = &[Column::NAME, Column::string("Controller"), Column::string("Revision"), Column::AGE];

@@ -15,7 +15,7 @@ use crate::validate::{Errors, Path, meta, workload};
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     pod_template: Some("/spec/jobTemplate/spec/template/spec"),
-    validate,
+    validate_spec,
     validate_create,
     validate_update,
     subresources: &[STATUS],
@@ -38,9 +38,7 @@ const STATUS: SubresourceStrategy = SubresourceStrategy {
 const CRON_JOB_NAME_MAX: usize = 52;
 
 /// The rules of a CronJob.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     match text(spec, "schedule") {
         "" => errors.required(&path.field("schedule"), ""),
         schedule => {
@@ -49,9 +47,9 @@ fn validate(object: &Value, errors: &mut Errors) {
             }
         }
     }
-    one_of(spec, "concurrencyPolicy", &["Allow", "Forbid", "Replace"], &path, errors);
+    one_of(spec, "concurrencyPolicy", &["Allow", "Forbid", "Replace"], path, errors);
     let counts = ["startingDeadlineSeconds", "successfulJobsHistoryLimit", "failedJobsHistoryLimit"];
-    non_negative(spec, &counts, &path, errors);
+    non_negative(spec, &counts, path, errors);
     if let Some(zone) = spec["timeZone"].as_str() {
         time_zone(zone, &path.field("timeZone"), errors);
     }
@@ -152,7 +150,7 @@ mod tests {
 
     fn is_refused(schedule: &str) -> bool {
         let mut errors = Errors::default();
-        validate(&serde_json::json!({"spec": {"schedule": schedule}}), &mut errors);
+        validate_spec(&serde_json::json!({"schedule": schedule}), &Path::ROOT.field("spec"), &mut errors);
         errors.0.iter().any(|error| error.field == "spec.schedule")
     }
 

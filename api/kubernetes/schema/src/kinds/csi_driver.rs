@@ -9,7 +9,7 @@ use crate::features::{Gate, enabled};
 use crate::strategy::{Generation, Strategy};
 use crate::table::view::or;
 use crate::table::{Column, Table};
-use crate::validate::check::{at_least, supported, token_life};
+use crate::validate::check::{at_least, required, supported, token_life};
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, int, list, text};
 use crate::validate::warnings::Warnings;
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     defaults: &[("CSIDriverSpec", default_spec)],
     prepare_create,
-    validate,
+    validate_spec,
     validate_update,
     warn_create: |driver, warnings| warn_update(driver, &Value::Null, warnings),
     warn_update,
@@ -44,25 +44,21 @@ fn prepare_create(driver: &mut Map<String, Value>) {
 }
 
 /// The rules of a CSIDriver.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     // Upstream names the first field differently in its messages.
     for (name, shown) in [("attachRequired", "attachedRequired"), ("podInfoOnMount", ""), ("storageCapacity", "")] {
         if spec.get(name).is_none() {
             errors.required(&path.field(if shown.is_empty() { name } else { shown }), "");
         }
     }
-    supported(spec, "fsGroupPolicy", &["File", "None", "ReadWriteOnceWithFSType"], &path, errors);
+    supported(spec, "fsGroupPolicy", &["File", "None", "ReadWriteOnceWithFSType"], path, errors);
     token_requests(spec, &path.field("tokenRequests"), errors);
     for mode in list(spec, "volumeLifecycleModes").iter().filter(|mode| *mode != "Persistent" && *mode != "Ephemeral") {
         errors.not_supported(&path.field("volumeLifecycleModes"), mode.clone(), &["Persistent", "Ephemeral"]);
     }
-    if spec.get("seLinuxMount").is_none() {
-        errors.required(&path.field("seLinuxMount"), "");
-    }
+    required(spec, "seLinuxMount", "", path, errors);
     let detail = "must be greater than or equal to 10 seconds";
-    at_least(spec, "nodeAllocatableUpdatePeriodSeconds", 10, detail, &path, errors);
+    at_least(spec, "nodeAllocatableUpdatePeriodSeconds", 10, detail, path, errors);
     if let Some(value) = spec.get("serviceAccountTokenInSecrets")
         && list(spec, "tokenRequests").is_empty()
     {

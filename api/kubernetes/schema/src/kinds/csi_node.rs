@@ -8,7 +8,7 @@ use crate::defaults::edit::keep_metadata;
 use crate::features::{Gate, enabled};
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
-use crate::validate::check::{non_negative, problems};
+use crate::validate::check::{non_negative, problems, unique};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::read::{child, list, text};
 use crate::validate::storage::driver_name;
@@ -18,7 +18,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     returns_deleted: true,
     prepare_status: keep_metadata,
-    validate,
+    validate_spec,
     validate_update,
     table: Table::new(&[Column::NAME, Column::integer("Drivers").with(|row| row.count("/spec/drivers")), Column::AGE]),
     ..Strategy::new("storage.k8s.io/v1", "CSINode")
@@ -28,10 +28,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 const MAX_NODE_ID: usize = 256;
 
 /// The rules of a CSINode.
-fn validate(object: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut names = HashSet::new();
-    for (driver, path) in path.field("drivers").items(list(child(object, "spec"), "drivers")) {
+    for (driver, path) in path.field("drivers").items(list(spec, "drivers")) {
         let name = text(driver, "name");
         driver_name(name, &path.field("name"), errors);
         match text(driver, "nodeID") {
@@ -42,17 +41,13 @@ fn validate(object: &Value, errors: &mut Errors) {
             _ => {}
         }
         non_negative(child(driver, "allocatable"), &["count"], &path.field("allocatable"), errors);
-        if !names.insert(name) {
-            errors.duplicate(&path.field("name"), name);
-        }
+        unique(name, &mut names, &path.field("name"), errors);
         let mut keys = HashSet::new();
         for key in list(driver, "topologyKeys").iter().filter_map(Value::as_str) {
             if key.is_empty() {
                 errors.required(&path, "");
             }
-            if !keys.insert(key) {
-                errors.duplicate(&path, key);
-            }
+            unique(key, &mut keys, &path, errors);
             problems(format::qualified_name(key), key, &path, errors);
         }
     }

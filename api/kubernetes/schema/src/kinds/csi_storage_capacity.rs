@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
-use crate::validate::check::formatted;
+use crate::validate::check::{formatted, optional};
 use crate::validate::meta::immutable;
 use crate::validate::read::{child, map, text};
 use crate::validate::selector::label_selector;
@@ -15,17 +15,14 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     validate,
     validate_update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "CSIStorageCapacity")
 };
 
 /// The rules of a CSIStorageCapacity.
 fn validate(object: &Value, errors: &mut Errors) {
-    if let Some(topology) = object.get("nodeTopology") {
-        label_selector(topology, &Path::ROOT.field("nodeTopology"), errors);
-    }
+    optional(object, "nodeTopology", label_selector, &Path::ROOT, errors);
     formatted(object, "storageClassName", format::dns_subdomain, &Path::ROOT, errors);
     let size = text(object, "capacity");
     if size.starts_with('-') {

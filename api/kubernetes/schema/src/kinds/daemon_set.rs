@@ -26,7 +26,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_create,
     prepare_update,
     prepare_status: |set, old| set.as_object_mut().into_iter().for_each(|set| prepare_update(set, old)),
-    validate,
+    validate_spec,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
     warn_create: workload::warn_template,
@@ -92,9 +92,7 @@ fn set_template_generation(map: &mut Map<String, Value>, generation: i64) {
 }
 
 /// The rules of a DaemonSet.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let wanted = child(spec, "selector");
     let selector_path = path.field("selector");
     label_selector(wanted, &selector_path, errors);
@@ -107,7 +105,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         errors.invalid(&selector_path, wanted.clone(), "empty selector is invalid for daemonset");
     }
     long_running(template, "DaemonSet", &template_path, errors);
-    non_negative(spec, &["minReadySeconds", "revisionHistoryLimit"], &path, errors);
+    non_negative(spec, &["minReadySeconds", "revisionHistoryLimit"], path, errors);
     let strategy = child(spec, "updateStrategy");
     let strategy_path = path.field("updateStrategy");
     let rolling_path = strategy_path.field("rollingUpdate");

@@ -21,7 +21,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     defaults: &[("DeploymentStrategy", workload::default_rolling_update)],
     // The controller writes annotations with the status, and no labels.
     prepare_status: |deployment, old| copy_metadata(deployment, old, &["labels"]),
-    validate,
+    validate_spec,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
     status_inputs: Some(&[]),
@@ -40,10 +40,8 @@ fn warn_update(object: &Value, old: &Value, warnings: &mut Warnings) {
 }
 
 /// The rules of a Deployment.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    replicated(spec, &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    replicated(spec, path, errors);
     let strategy = child(spec, "strategy");
     let strategy_path = path.field("strategy");
     let rolling = strategy.get("rollingUpdate");
@@ -76,7 +74,7 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors,
         ),
     }
-    non_negative(spec, &["revisionHistoryLimit", "progressDeadlineSeconds"], &path, errors);
+    non_negative(spec, &["revisionHistoryLimit", "progressDeadlineSeconds"], path, errors);
     if let Some(deadline) = int(spec, "progressDeadlineSeconds")
         && deadline <= int(spec, "minReadySeconds").unwrap_or_default()
     {

@@ -24,7 +24,7 @@ const V1: Strategy = Strategy {
     generation: Generation::Spec,
     prepare_update,
     prepare_status: keep_metadata,
-    validate,
+    validate_spec,
     validate_status,
     table: Table::new(COLUMNS),
     ..Strategy::new("resource.k8s.io/v1", "DeviceTaintRule")
@@ -43,24 +43,22 @@ fn prepare_update(rule: &mut Map<String, Value>, old: &Value) {
     }
 }
 
-fn validate(rule: &Value, errors: &mut Errors) {
-    let spec = child(rule, "spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let selector = child(spec, "deviceSelector");
-    let path = Path::ROOT.field("spec.deviceSelector");
+    let selector_path = path.field("deviceSelector");
     if let Some(driver) = selector["driver"].as_str() {
-        driver_name(driver, &path.field("driver"), errors);
+        driver_name(driver, &selector_path.field("driver"), errors);
     }
     if let Some(pool) = selector["pool"].as_str() {
-        devices::pool_name(pool, &path.field("pool"), errors);
+        devices::pool_name(pool, &selector_path.field("pool"), errors);
     }
-    if_set(selector, "device", format::dns_label, &path, errors);
-    devices::taint(child(spec, "taint"), &Path::ROOT.field("spec.taint"), errors);
+    if_set(selector, "device", format::dns_label, &selector_path, errors);
+    devices::taint(child(spec, "taint"), &path.field("taint"), errors);
 }
 
-fn validate_status(rule: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("status");
-    conditions::validate(child(rule, "status"), &path, errors);
-    at_most(child(rule, "status"), "conditions", MAX_CONDITIONS, &path, errors);
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    conditions::validate(status, path, errors);
+    at_most(status, "conditions", MAX_CONDITIONS, path, errors);
 }
 
 const COLUMNS: &[Column] = &[

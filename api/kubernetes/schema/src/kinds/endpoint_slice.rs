@@ -11,8 +11,7 @@ use crate::strategy::{Generation, Strategy};
 use crate::table::network::{PortView, shorten};
 use crate::table::view::{self, Meta, Text, View};
 use crate::table::{Cells, Column, Table};
-use crate::validate::check::{PROTOCOLS, endpoint_ip, if_set, ip, maybe, one_of, problems, supported};
-use crate::validate::meta::immutable;
+use crate::validate::check::{PROTOCOLS, bounded, endpoint_ip, if_set, ip, maybe, one_of, problems, supported, unique};
 use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, format, network};
@@ -25,9 +24,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
         drop_topology(slice, old);
     },
     validate,
-    validate_update,
+    immutable: &["addressType"],
     warn_create,
-    warn_update: |slice, _, warnings| warn_addresses(slice, warnings),
+    warn_write: warn_addresses,
     table: Table::borrowed(COLUMNS, |text, now| view::read::<EndpointSliceView<'_>>(text, now)),
     ..Strategy::new("discovery.k8s.io/v1", "EndpointSlice")
 };
@@ -59,26 +58,16 @@ fn validate(object: &Value, errors: &mut Errors) {
     const PORTS: usize = 20_000;
     let root = Path::ROOT;
     one_of(object, "addressType", &["FQDN", "IPv4", "IPv6"], &root, errors);
-    let ports = list(object, "ports");
     let ports_path = root.field("ports");
-    if ports.len() > PORTS {
-        errors.too_many(&ports_path, ports.len(), PORTS);
-    } else {
-        let mut names = HashSet::new();
-        for (port, path) in ports_path.items(ports) {
-            maybe(port, "name", format::dns_label, &path, errors);
-            if !names.insert(text(port, "name")) {
-                errors.duplicate(&path.field("name"), text(port, "name"));
-            }
-            supported(port, "protocol", &PROTOCOLS, &path, errors);
-            if_set(port, "appProtocol", format::qualified_name, &path, errors);
-        }
+    let mut names = HashSet::new();
+    for (port, path) in ports_path.items(bounded(list(object, "ports"), PORTS, &ports_path, errors)) {
+        maybe(port, "name", format::dns_label, &path, errors);
+        unique(text(port, "name"), &mut names, &path.field("name"), errors);
+        supported(port, "protocol", &PROTOCOLS, &path, errors);
+        if_set(port, "appProtocol", format::qualified_name, &path, errors);
     }
-    let endpoints = list(object, "endpoints");
     let endpoints_path = root.field("endpoints");
-    if endpoints.len() > ENDPOINTS {
-        return errors.too_many(&endpoints_path, endpoints.len(), ENDPOINTS);
-    }
+    let endpoints = bounded(list(object, "endpoints"), ENDPOINTS, &endpoints_path, errors);
     for (endpoint, path) in endpoints_path.items(endpoints) {
         let addresses = list(endpoint, "addresses");
         let addresses_path = path.field("addresses");
@@ -147,7 +136,6 @@ fn warn_create(slice: &Value, warnings: &mut Warnings) {
     if slice["addressType"] == "FQDN" {
         warnings.push("spec.addressType: FQDN endpoints are deprecated");
     }
-    warn_addresses(slice, warnings);
 }
 
 fn warn_addresses(slice: &Value, warnings: &mut Warnings) {
@@ -160,11 +148,6 @@ fn warn_addresses(slice: &Value, warnings: &mut Warnings) {
             network::warn_ip(address, &path.field("addresses").index(at), warnings);
         }
     }
-}
-
-/// What an EndpointSlice keeps for life.
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    immutable(object, old, "addressType", &Path::ROOT, errors);
 }
 
 const COLUMNS: &[Column] =

@@ -19,8 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     storage_path: Some("services/endpoints"),
     create_on_update: true,
     validate,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: Table::borrowed(COLUMNS, |text, now| view::read::<EndpointsView<'_>>(text, now)),
     ..Strategy::new("v1", "Endpoints")
 };

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::defaults::edit::{keep_all_metadata, set_if_zero};
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::check::problems;
+use crate::validate::check::{each, non_empty, problems};
 use crate::validate::read::{boolean, child, int, list, text};
 use crate::validate::{Errors, Path, conditions, format};
 
@@ -50,9 +50,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         "" => errors.required(&at.field("name"), "must reference a priority level"),
         name => problems(format::dns_subdomain(name), name, &at.field("name"), errors),
     }
-    for (rule, path) in path.field("rules").items(list(spec, "rules")) {
-        self::rule(rule, &path, errors);
-    }
+    each(spec, "rules", rule, &path, errors);
     let name = text(child(object, "metadata"), "name");
     if mandatory_spec(name).is_some_and(|fixed| fixed != *spec) {
         let detail = format!("spec of '{name}' must equal the fixed value");
@@ -82,24 +80,13 @@ fn mandatory_spec(name: &str) -> Option<Value> {
 }
 
 fn rule(rule: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let subjects = path.field("subjects");
-    if list(rule, "subjects").is_empty() {
-        errors.required(&subjects, "subjects must contain at least one value");
-    }
-    for (at, one) in list(rule, "subjects").iter().enumerate() {
-        subject(one, &subjects.index(at), errors);
-    }
-    let resources = list(rule, "resourceRules");
-    let others = list(rule, "nonResourceRules");
-    if resources.is_empty() && others.is_empty() {
+    non_empty(rule, "subjects", "subjects must contain at least one value", path, errors);
+    each(rule, "subjects", subject, path, errors);
+    if list(rule, "resourceRules").is_empty() && list(rule, "nonResourceRules").is_empty() {
         errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
     }
-    for (rule, path) in path.field("resourceRules").items(resources) {
-        resource_rule(rule, &path, errors);
-    }
-    for (rule, path) in path.field("nonResourceRules").items(others) {
-        other_rule(rule, &path, errors);
-    }
+    each(rule, "resourceRules", resource_rule, path, errors);
+    each(rule, "nonResourceRules", other_rule, path, errors);
 }
 
 fn subject(subject: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -6,7 +6,9 @@ use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
 use crate::table::view::or;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{if_set, ip, maybe, named, non_empty, port_number, port_or_name, problems};
+use crate::validate::check::{
+    each, if_set, ip, maybe, named, non_empty, optional, port_number, port_or_name, problems,
+};
 use crate::validate::read::{child, list, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, format, network};
@@ -14,7 +16,7 @@ use crate::validate::{Errors, Path, format, network};
 pub(crate) const STRATEGY: Strategy = Strategy {
     storage_path: Some("ingress"),
     generation: Generation::Spec,
-    validate,
+    validate_spec,
     validate_create,
     validate_status,
     warn_create,
@@ -27,21 +29,14 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// The rules of an Ingress.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let rules = list(spec, "rules");
-    let default = spec.get("defaultBackend");
-    if rules.is_empty() && default.is_none() {
-        errors.invalid(&path, Value::Null, "either `defaultBackend` or `rules` must be specified");
+    if rules.is_empty() && spec.get("defaultBackend").is_none() {
+        errors.invalid(path, Value::Null, "either `defaultBackend` or `rules` must be specified");
     }
-    if let Some(default) = default {
-        backend(default, &path.field("defaultBackend"), errors);
-    }
-    if_set(spec, "ingressClassName", format::dns_subdomain, &path, errors);
-    for (at, entry) in list(spec, "tls").iter().enumerate() {
-        tls(entry, &path.field("tls").index(at), errors);
-    }
+    optional(spec, "defaultBackend", backend, path, errors);
+    if_set(spec, "ingressClassName", format::dns_subdomain, path, errors);
+    each(spec, "tls", tls, path, errors);
     for (rule, path) in path.field("rules").items(rules) {
         let host = text(rule, "host");
         if !host.is_empty() {
@@ -50,10 +45,8 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
         let Some(http) = rule.get("http") else { continue };
         let path = path.field("http");
-        non_empty(http, "paths", &path, errors);
-        for (entry, path) in path.field("paths").items(list(http, "paths")) {
-            http_path(entry, &path, errors);
-        }
+        non_empty(http, "paths", "", &path, errors);
+        each(http, "paths", http_path, &path, errors);
     }
 }
 
@@ -123,9 +116,9 @@ fn validate_create(ingress: &Value, errors: &mut Errors) {
     }
 }
 
-fn validate_status(ingress: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("status.loadBalancer.ingress");
-    for (entry, path) in path.items(list(&ingress["status"]["loadBalancer"], "ingress")) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let path = path.field("loadBalancer.ingress");
+    for (entry, path) in path.items(list(&status["loadBalancer"], "ingress")) {
         if !text(entry, "ip").is_empty() {
             ip(text(entry, "ip"), &path.field("ip"), errors);
         }

@@ -7,14 +7,14 @@ use crate::strategy::{Generation, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
 use crate::validate::check::{domain_path, if_set, max_bytes};
-use crate::validate::read::{child, text};
-use crate::validate::{Errors, Path, format, meta};
+use crate::validate::read::text;
+use crate::validate::{Errors, Path, format};
 use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
-    validate,
-    validate_update,
+    validate_spec,
+    immutable: &["spec.controller"],
     table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "IngressClass")
 };
@@ -23,10 +23,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 const MAX_CONTROLLER: usize = 250;
 
 /// The rules of an IngressClass.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    max_bytes(spec, "controller", MAX_CONTROLLER, &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    max_bytes(spec, "controller", MAX_CONTROLLER, path, errors);
     domain_path(text(spec, "controller"), &path.field("controller"), errors);
     let (Some(parameters), path) = (spec.get("parameters"), path.field("parameters")) else { return };
     typed_reference(parameters, &path, errors);
@@ -37,12 +35,6 @@ fn validate(object: &Value, errors: &mut Errors) {
         ("Namespace", Some(_)) => if_set(parameters, "namespace", format::dns_label, &path, errors),
         (scope, _) => errors.not_supported(&path.field("scope"), scope, &["Cluster", "Namespace"]),
     }
-}
-
-/// What an update may not change.
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("spec");
-    meta::immutable(child(object, "spec"), child(old, "spec"), "controller", &path, errors);
 }
 
 const COLUMNS: &[Column] = &[

@@ -17,7 +17,7 @@ const BETA: Beta = Beta::new(31, 34);
 
 const V1: Strategy = Strategy {
     name_rule: format::ip_address,
-    validate,
+    validate_spec,
     revalidation: Revalidation::Always,
     validate_update,
     table: Table::new(&[Column::NAME, Column::string("ParentRef").with(parent_cell)]),
@@ -25,9 +25,7 @@ const V1: Strategy = Strategy {
 };
 
 /// The rules of an IPAddress.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.field("parentRef");
     let Some(parent) = spec.get("parentRef") else { return errors.required(&path, "") };
     maybe(parent, "group", format::dns_subdomain, &path, errors);

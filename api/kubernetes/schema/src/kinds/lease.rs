@@ -11,7 +11,7 @@ use crate::strategy::Strategy;
 use crate::table::view::{self, Meta, Text, View};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::{at_least, problems};
-use crate::validate::read::{child, text};
+use crate::validate::read::text;
 use crate::validate::{Errors, Path, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -20,7 +20,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     allows_any_finalizer: true,
     prepare_create: |object| drop_election_fields(object, &Value::Null),
     prepare_update: drop_election_fields,
-    validate,
+    validate_spec,
     table: Table::borrowed(COLUMNS, |json, now| view::read::<LeaseView<'_>>(json, now)),
     ..Strategy::new("coordination.k8s.io/v1", "Lease")
 };
@@ -46,11 +46,9 @@ pub(super) fn election_strategy(strategy: &str, path: &Path<'_>, errors: &mut Er
 }
 
 /// The rules of a Lease.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    at_least(spec, "leaseDurationSeconds", 1, "must be greater than 0", &path, errors);
-    at_least(spec, "leaseTransitions", 0, "must be greater than or equal to 0", &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    at_least(spec, "leaseDurationSeconds", 1, "must be greater than 0", path, errors);
+    at_least(spec, "leaseTransitions", 0, "must be greater than or equal to 0", path, errors);
     if let Some(strategy) = spec["strategy"].as_str() {
         election_strategy(strategy, &path.field("strategy"), errors);
     }

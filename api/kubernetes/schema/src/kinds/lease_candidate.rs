@@ -8,8 +8,8 @@ use crate::features::Gate;
 use crate::strategy::{Beta, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::present;
-use crate::validate::read::{child, text};
-use crate::validate::{Errors, Path, format, meta};
+use crate::validate::read::text;
+use crate::validate::{Errors, Path, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     beta: Some(Beta::new(33, 36).gated(Gate::CoordinatedLeaderElection)),
@@ -18,18 +18,14 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     name_rule: format::config_key,
     allows_any_finalizer: true,
-    validate,
-    validate_update: |object, old, errors| {
-        meta::immutable(child(object, "spec"), child(old, "spec"), "leaseName", &Path::ROOT.field("spec"), errors);
-    },
+    validate_spec,
+    immutable: &["spec.leaseName"],
     table: Table::new(COLUMNS),
     ..Strategy::new("coordination.k8s.io/v1beta1", "LeaseCandidate")
 };
 
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    present(spec, "leaseName", &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    present(spec, "leaseName", path, errors);
     // An absent or malformed version counts as 0.0.0.
     let zero = Semver::parse("0.0.0").ok();
     let [emulated, binary] = ["emulationVersion", "binaryVersion"].map(|name| {
@@ -39,7 +35,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
         version.or_else(|| zero.clone())
     });
-    present(spec, "binaryVersion", &path, errors);
+    present(spec, "binaryVersion", path, errors);
     if binary < emulated && !text(spec, "binaryVersion").is_empty() && !text(spec, "emulationVersion").is_empty() {
         let detail = "must be greater than or equal to `emulationVersion`";
         errors.invalid(&path.field("binaryVersion"), text(spec, "binaryVersion"), detail);

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use crate::defaults::edit::{child_mut, map_text, set_default};
 use crate::strategy::Strategy;
-use crate::validate::check::problems;
-use crate::validate::read::{child, list, map, text};
+use crate::validate::check::{problems, unique};
+use crate::validate::read::{list, map, text};
 use crate::validate::resources::{self, NameCheck, UNIT, amount};
 use crate::validate::{Errors, Path, format};
 
@@ -15,7 +15,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     has_optional_name: true,
     create_on_update: true,
     defaults: &[("LimitRangeItem", default_item)],
-    validate,
+    validate_spec,
     ..Strategy::new("v1", "LimitRange")
 };
 
@@ -35,18 +35,16 @@ fn default_item(item: &mut Map<String, Value>) {
 }
 
 /// The rules of a LimitRange.
-fn validate(object: &Value, errors: &mut Errors) {
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let mut kinds = HashSet::new();
-    for (item, path) in Path::ROOT.field("spec.limits").items(list(child(object, "spec"), "limits")) {
+    for (item, path) in path.field("limits").items(list(spec, "limits")) {
         let kind = text(item, "type");
         let mut found = format::qualified_name(kind);
         if found.is_empty() && !kind.contains('/') && !["Container", "PersistentVolumeClaim", "Pod"].contains(&kind) {
             found.push("must be a standard limit type or fully qualified".into());
         }
         problems(found, kind, &path.field("type"), errors);
-        if !kinds.insert(kind) {
-            errors.duplicate(&path.field("type"), kind);
-        }
+        unique(kind, &mut kinds, &path.field("type"), errors);
         let check: NameCheck =
             if matches!(kind, "Container" | "Pod") { resources::container_name } else { resources::any_name };
         let mut names = BTreeSet::new();

@@ -9,10 +9,9 @@ use crate::strategy::{Beta, Generation, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::admission_match::{REINVOCATION_POLICIES, is_blank};
 use crate::validate::admission_policy::{mutable_operations, policy};
-use crate::validate::check::one_of;
+use crate::validate::check::{non_empty, one_of};
 use crate::validate::read::{child, list, text};
-use crate::validate::static_name;
-use crate::validate::{Errors, Path};
+use crate::validate::{Errors, Path, static_name};
 
 pub(crate) const STRATEGY: Strategy =
     Strategy { other_versions: &[V1.in_beta("admissionregistration.k8s.io/v1beta1", BETA)], ..V1 };
@@ -25,27 +24,20 @@ const V1: Strategy = Strategy {
     generation: Generation::Spec,
     conditional_updates: true,
     allows_any_finalizer: true,
-    validate,
+    validate_spec,
     validate_create: static_name::validate,
-    warn_create: static_name::warn,
-    warn_update: |object, _, warnings| static_name::warn(object, warnings),
+    warn_write: static_name::warn,
     table: Table::new(COLUMNS),
     gate: Some(Gate::MutatingAdmissionPolicy),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicy")
 };
 
 /// The rules of a MutatingAdmissionPolicy.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    let variables = policy(spec, &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let variables = policy(spec, path, errors);
     mutable_operations(child(spec, "matchConstraints"), &path.field("matchConstraints"), errors);
-    let mutations = list(spec, "mutations");
-    let list_path = path.field("mutations");
-    if mutations.is_empty() {
-        errors.required(&list_path, "mutations must contain at least one item");
-    }
-    for (mutation, path) in list_path.items(mutations) {
+    non_empty(spec, "mutations", "mutations must contain at least one item", path, errors);
+    for (mutation, path) in path.field("mutations").items(list(spec, "mutations")) {
         let (field, other, wanted) = match text(mutation, "patchType") {
             "ApplyConfiguration" => ("applyConfiguration", "jsonPatch", Type::Named("Object".into())),
             "JSONPatch" => ("jsonPatch", "applyConfiguration", Type::Named("JSONPatch".into()).list()),
@@ -69,7 +61,7 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.invalid(&path.field(other), format!("{{{other}}}"), detail);
         }
     }
-    one_of(spec, "reinvocationPolicy", &REINVOCATION_POLICIES, &path, errors);
+    one_of(spec, "reinvocationPolicy", &REINVOCATION_POLICIES, path, errors);
 }
 
 const COLUMNS: &[Column] = &[

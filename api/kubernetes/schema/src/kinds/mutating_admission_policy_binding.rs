@@ -7,8 +7,7 @@ use crate::features::Gate;
 use crate::strategy::{Beta, Generation, Strategy};
 use crate::validate::admission_policy::{binding, mutable_operations};
 use crate::validate::read::child;
-use crate::validate::static_name;
-use crate::validate::{Errors, Path};
+use crate::validate::{Errors, Path, static_name};
 
 pub(crate) const STRATEGY: Strategy =
     Strategy { other_versions: &[V1.in_beta("admissionregistration.k8s.io/v1beta1", BETA)], ..V1 };
@@ -21,18 +20,16 @@ const V1: Strategy = Strategy {
     generation: Generation::Spec,
     conditional_updates: true,
     allows_any_finalizer: true,
-    validate,
+    validate_spec,
     validate_create: static_name::validate,
-    warn_create: static_name::warn,
-    warn_update: |object, _, warnings| static_name::warn(object, warnings),
+    warn_write: static_name::warn,
     table: validating_admission_policy_binding::STRATEGY.table,
     gate: Some(Gate::MutatingAdmissionPolicy),
     ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingAdmissionPolicyBinding")
 };
 
 /// The rules of a MutatingAdmissionPolicyBinding.
-fn validate(object: &Value, errors: &mut Errors) {
-    binding(object, errors);
-    let path = Path::ROOT.field("spec");
-    mutable_operations(child(child(object, "spec"), "matchResources"), &path.field("matchResources"), errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    binding(spec, path, errors);
+    mutable_operations(child(spec, "matchResources"), &path.field("matchResources"), errors);
 }

@@ -1,19 +1,8 @@
 //! MutatingWebhookConfiguration: webhooks that may change objects during admission.
 
-use crate::strategy::{Generation, Strategy};
-use crate::table::{Column, Table};
-use crate::validate::static_name;
-use crate::validate::webhook;
+use super::validating_webhook_configuration;
+use crate::strategy::Strategy;
 
-pub(crate) const STRATEGY: Strategy = Strategy {
-    generation: Generation::Content,
-    counts_empty_collections: true,
-    conditional_updates: true,
-    allows_any_finalizer: true,
-    validate: webhook::webhooks,
-    validate_create: static_name::validate,
-    warn_create: webhook::warn,
-    warn_update: |object, _, warnings| webhook::warn(object, warnings),
-    table: Table::new(&[Column::NAME, Column::integer("Webhooks").with(|row| row.count("/webhooks")), Column::AGE]),
-    ..Strategy::new("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration")
-};
+/// Both kinds of configurations have the same rules and columns.
+pub(crate) const STRATEGY: Strategy =
+    Strategy { kind: "MutatingWebhookConfiguration", ..validating_webhook_configuration::STRATEGY };

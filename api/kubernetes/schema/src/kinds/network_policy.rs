@@ -4,7 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::check::{cidr, port_number, port_or_name, present, supported};
+use crate::validate::check::{cidr, each, optional, port_number, port_or_name, present, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::selector::label_selector;
 use crate::validate::warnings::Warnings;
@@ -15,9 +15,8 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     counts_empty_collections: true,
     defaults: &[("NetworkPolicySpec", default_policy_types)],
-    validate,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    validate_spec,
+    warn_write: warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("networking.k8s.io/v1", "NetworkPolicy")
 };
@@ -32,18 +31,12 @@ fn default_policy_types(spec: &mut Map<String, Value>) {
 }
 
 /// The rules of a NetworkPolicy.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     label_selector(child(spec, "podSelector"), &path.field("podSelector"), errors);
     for (name, peers) in [("ingress", "from"), ("egress", "to")] {
         for (rule, path) in path.field(name).items(list(spec, name)) {
-            for (port, path) in path.field("ports").items(list(rule, "ports")) {
-                network_port(port, &path, errors);
-            }
-            for (peer, path) in path.field(peers).items(list(rule, peers)) {
-                network_peer(peer, &path, errors);
-            }
+            each(rule, "ports", network_port, &path, errors);
+            each(rule, peers, network_peer, &path, errors);
         }
     }
     let types_path = path.field("policyTypes");
@@ -75,13 +68,11 @@ fn network_port(port: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn network_peer(peer: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let selectors = ["podSelector", "namespaceSelector"].map(|name| (name, peer.get(name)));
-    for (name, selector) in selectors {
-        if let Some(selector) = selector {
-            label_selector(selector, &path.field(name), errors);
-        }
+    let selectors = ["podSelector", "namespaceSelector"];
+    for name in selectors {
+        optional(peer, name, label_selector, path, errors);
     }
-    let has_selector = selectors.iter().any(|(_, selector)| selector.is_some());
+    let has_selector = selectors.iter().any(|name| peer.get(name).is_some());
     match peer.get("ipBlock") {
         None if !has_selector => errors.required(path, "must specify a peer"),
         None => {}

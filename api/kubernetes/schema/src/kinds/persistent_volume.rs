@@ -9,7 +9,7 @@ use super::persistent_volume_claim::{
 use crate::defaults::edit::{child_mut, copy_field, map_text, set_default, status_of};
 use crate::strategy::{Revalidation, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::check::{maybe, named, problems, supported};
+use crate::validate::check::{absent, maybe, named, problems, required, supported};
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::pod_spec::volume_source::{self, LONG_INTERFACE, has_long_interface};
 use crate::validate::read::{child, list, map, text};
@@ -27,8 +27,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     revalidation: Revalidation::ContentOrAnnotations,
     validate_update,
     subresources: &[STATUS],
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("v1", "PersistentVolume")
 };
@@ -142,9 +141,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         Some("") => errors.required(&path.field(ATTRIBUTES), "an empty string is disallowed"),
         Some(_) => named(spec, ATTRIBUTES, format::dns_subdomain, &path, errors),
     }
-    if spec.get("csi").is_none() {
-        errors.required(&path.field("csi"), "has to be specified when using volumeAttributesClassName");
-    }
+    required(spec, "csi", "has to be specified when using volumeAttributesClassName", &path, errors);
 }
 
 fn capacity(capacity: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -184,14 +181,9 @@ fn source(spec: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
 /// `inlineVolumeSpec` of a VolumeAttachment: a volume of a pod, translated for a CSI driver.
 pub(super) fn validate_inline(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     const CONTEXT: &str = "in the context of inline volumes";
-    for name in ["claimRef", "capacity", "nodeAffinity", "storageClassName"] {
-        if spec.get(name).is_some() {
-            errors.forbidden(&path.field(name), format!("may not be specified {CONTEXT}"));
-        }
-    }
-    if spec.get("csi").is_none() {
-        errors.required(&path.field("csi"), format!("has to be specified {CONTEXT}"));
-    }
+    let fields = ["claimRef", "capacity", "nodeAffinity", "storageClassName"];
+    absent(spec, &fields, &format!("may not be specified {CONTEXT}"), path, errors);
+    required(spec, "csi", &format!("has to be specified {CONTEXT}"), path, errors);
     access_modes(spec, "", path, errors);
     if !matches!(text(spec, RECLAIM), "" | "Retain") {
         errors.forbidden(&path.field(RECLAIM), format!("may only be Retain {CONTEXT}"));

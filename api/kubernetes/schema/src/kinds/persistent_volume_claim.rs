@@ -20,13 +20,12 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     resets_status: false,
     prepare_create,
     prepare_update,
-    validate,
+    validate_spec,
     revalidation: Revalidation::ContentOrAnnotations,
     validate_update,
     validate_status,
     subresources: &[STATUS],
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("v1", "PersistentVolumeClaim")
 };
@@ -88,11 +87,6 @@ pub(crate) fn pair_sources(spec: &mut Map<String, Value>) {
             spec.insert(to.to_owned(), Value::Object(source));
         }
     }
-}
-
-/// The rules of a PersistentVolumeClaim.
-fn validate(object: &Value, errors: &mut Errors) {
-    validate_spec(child(object, "spec"), &Path::ROOT.field("spec"), errors);
 }
 
 /// The spec of a claim.
@@ -222,7 +216,7 @@ fn validate_metadata(object: &Value, old: &Value, errors: &mut Errors) {
     });
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
     const RESIZE_STATES: [&str; 5] = [
         "ControllerResizeInProgress",
         "ControllerResizeInfeasible",
@@ -230,8 +224,6 @@ fn validate_status(object: &Value, errors: &mut Errors) {
         "NodeResizeInfeasible",
         "NodeResizePending",
     ];
-    let status = child(object, "status");
-    let path = Path::ROOT.field("status");
     for (name, value) in map(status, "capacity").into_iter().flatten() {
         not_negative(value, &path.field("capacity").entry(name), errors);
     }

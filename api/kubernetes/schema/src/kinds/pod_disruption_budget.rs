@@ -14,34 +14,32 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     name_rule: format::path_segment,
     allows_any_finalizer: true,
-    validate,
+    validate_spec,
     validate_status,
     table: Table::new(COLUMNS),
     ..Strategy::new("policy/v1", "PodDisruptionBudget")
 };
 
 /// The rules of a PodDisruptionBudget.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let available = spec.get("minAvailable");
     let unavailable = spec.get("maxUnavailable");
     if available.is_some() && unavailable.is_some() {
         let detail = "minAvailable and maxUnavailable cannot be both set";
-        errors.invalid_internal(&path, spec, "policy/PodDisruptionBudgetSpec", detail);
+        errors.invalid_internal(path, spec, "policy/PodDisruptionBudgetSpec", detail);
     }
     for (name, value) in [("minAvailable", available), ("maxUnavailable", unavailable)] {
         count_or_percent(value, &path.field(name), errors);
         at_most_all(value, &path.field(name), errors);
     }
-    supported(spec, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"], &path, errors);
+    supported(spec, "unhealthyPodEvictionPolicy", &["AlwaysAllow", "IfHealthyBudget"], path, errors);
     label_selector(child(spec, "selector"), &path.field("selector"), errors);
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
-    conditions::validate(child(object, "status"), &Path::ROOT.field("status"), errors);
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    conditions::validate(status, path, errors);
     let counts = ["disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods"];
-    non_negative(child(object, "status"), &counts, &Path::ROOT.field("status"), errors);
+    non_negative(status, &counts, path, errors);
 }
 
 const COLUMNS: &[Column] = &[

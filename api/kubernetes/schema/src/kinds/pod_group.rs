@@ -19,7 +19,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_update: |group, old, errors| {
         validate_spec(child(group, "spec"), old.get("spec"), &Path::ROOT.field("spec"), errors);
     },
-    validate_status: |group, errors| conditions::validate(child(group, "status"), &Path::ROOT.field("status"), errors),
+    validate_status: conditions::validate,
     table: Table::new(COLUMNS),
     ..Strategy::new("scheduling.k8s.io/v1beta1", "PodGroup")
 };

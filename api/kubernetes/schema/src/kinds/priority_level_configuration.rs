@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use crate::defaults::edit::{keep_all_metadata, set_default, set_if_zero};
 use crate::strategy::{Generation, Revalidation, Strategy};
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_least, between};
+use crate::validate::check::{absent, at_least, between, optional, required, within};
 use crate::validate::read::{child, int, text};
 use crate::validate::{Errors, Path, conditions};
 use crate::versions::since;
@@ -56,21 +56,13 @@ fn validate(object: &Value, errors: &mut Errors) {
     }
     match kind {
         "Exempt" => {
-            if spec.get("limited").is_some() {
-                errors.forbidden(&path.field("limited"), "must be nil if the type is not Limited");
-            }
-            if let Some(exempt) = spec.get("exempt") {
-                shares(exempt, &path.field("exempt"), errors);
-            }
+            absent(spec, &["limited"], "must be nil if the type is not Limited", &path, errors);
+            optional(spec, "exempt", shares, &path, errors);
         }
         "Limited" => {
-            if spec.get("exempt").is_some() {
-                errors.forbidden(&path.field("exempt"), "must be nil if the type is Limited");
-            }
-            match spec.get("limited") {
-                None => errors.required(&path.field("limited"), "must not be empty when type is Limited"),
-                Some(limited) => self::limited(limited, &path.field("limited"), errors),
-            }
+            absent(spec, &["exempt"], "must be nil if the type is Limited", &path, errors);
+            required(spec, "limited", "must not be empty when type is Limited", &path, errors);
+            optional(spec, "limited", limited, &path, errors);
         }
         "" => errors.required(&path.field("type"), ""),
         other => errors.not_supported(&path.field("type"), other, &["Exempt", "Limited"]),
@@ -126,10 +118,7 @@ fn queuing(queuing: &Value, path: &Path<'_>, errors: &mut Errors) {
     let number = |name: &str| int(queuing, name).unwrap_or_default();
     let queues = number("queues");
     let hand = number("handSize");
-    let length = number("queueLengthLimit");
-    if length <= 0 {
-        errors.invalid(&path.field("queueLengthLimit"), length, "must be positive");
-    }
+    within(queuing, "queueLengthLimit", 1..=i64::MAX, "must be positive", path, errors);
     if queues <= 0 {
         errors.invalid(&path.field("queues"), queues, "must be positive");
     } else if queues > MAX_QUEUES {
@@ -166,10 +155,7 @@ const COLUMNS: &[Column] = &[
 /// From 1.37, a structure of an unknown type may not have the members of the known ones.
 fn without_type(parent: &Value, types: &[&str], members: &[&str], path: &Path<'_>, errors: &mut Errors) {
     if !types.contains(&text(parent, "type")) && since(37) {
-        members
-            .iter()
-            .filter(|name| parent.get(**name).is_some())
-            .for_each(|name| errors.forbidden(&path.field(name), ""));
+        absent(parent, members, "", path, errors);
     }
 }
 

@@ -2,20 +2,16 @@
 
 use std::time::SystemTime;
 
-use serde_json::Value;
-
 use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::workload::{WorkloadView, read_workload};
 use crate::table::{Cells, Column, Table};
-use crate::validate::read::child;
 use crate::validate::workload::{self, replicated};
-use crate::validate::{Errors, Path};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     selectable_fields: &[SelectableField::new("status.replicas").or_value("0")],
     pod_template: workload::POD_SPEC,
     generation: Generation::Spec,
-    validate,
+    validate_spec: replicated,
     validate_update: workload::keeps_selector,
     validate_status_update: workload::validate_counters,
     status_inputs: Some(&[]),
@@ -24,11 +20,6 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     table: Table::borrowed(COLUMNS, |text, now| read_workload(text, now, cells)),
     ..Strategy::new("apps/v1", "ReplicaSet")
 };
-
-/// The rules of a ReplicaSet.
-fn validate(object: &Value, errors: &mut Errors) {
-    replicated(child(object, "spec"), &Path::ROOT.field("spec"), errors);
-}
 
 const COLUMNS: &[Column] = &[
     Column::NAME,

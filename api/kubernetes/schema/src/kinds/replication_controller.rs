@@ -18,7 +18,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     defaults: &[("ReplicationController", default_labels)],
     pod_template: workload::POD_SPEC,
     name_rule: format::subdomain_in_bytes,
-    validate,
+    validate_spec,
     validate_status_update: workload::validate_counters,
     warn: workload::warn_template,
     warn_create: workload::warn_name,
@@ -39,10 +39,8 @@ fn default_labels(controller: &mut Map<String, Value>) {
 }
 
 /// The rules of a ReplicationController.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    non_negative(spec, &["replicas", "minReadySeconds"], &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    non_negative(spec, &["replicas", "minReadySeconds"], path, errors);
     let template = child(spec, "template");
     let template_path = path.field("template");
     let wanted = child(spec, "selector").as_object();

@@ -9,8 +9,8 @@ use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::features::Gate;
 use crate::strategy::Strategy;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_most, formatted, max_bytes, one_of, present};
-use crate::validate::devices::{self, claim_spec, fits, keyed_list, pool_name, reference, request_names};
+use crate::validate::check::{at_most, bounded, formatted, max_bytes, one_of, optional, present};
+use crate::validate::devices::{self, claim_spec, keyed_list, pool_name, reference, request_names};
 use crate::validate::internal::immutable;
 use crate::validate::read::{child, list, text};
 use crate::validate::storage::driver_name;
@@ -21,7 +21,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     defaults: &[("DeviceSubRequest", default_count), ("ExactDeviceRequest", default_count)],
     prepare_status,
-    validate,
+    validate_spec: claim_spec,
     ratchets: false,
     validate_update,
     validate_status_update,
@@ -75,11 +75,6 @@ fn drop_released_devices(claim: &mut Value, old: &Value) {
             status.remove("devices");
         }
     }
-}
-
-/// The rules of a ResourceClaim.
-fn validate(object: &Value, errors: &mut Errors) {
-    claim_spec(child(object, "spec"), &Path::ROOT.field("spec"), errors);
 }
 
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
@@ -165,14 +160,12 @@ fn identity(device: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
     max_bytes(data, "interfaceName", 256, path, errors);
     max_bytes(data, "hardwareAddress", 128, path, errors);
-    let addresses = list(data, "ips");
     let path = path.field("ips");
-    if fits(addresses, MAX_ADDRESSES, &path, errors) {
-        for (at, address) in addresses.iter().enumerate() {
-            network::interface_address(address.as_str().unwrap_or_default(), &path.index(at), errors);
-            if addresses[..at].contains(address) {
-                errors.duplicate(&path.index(at), address.clone());
-            }
+    let addresses = bounded(list(data, "ips"), MAX_ADDRESSES, &path, errors);
+    for (at, address) in addresses.iter().enumerate() {
+        network::interface_address(address.as_str().unwrap_or_default(), &path.index(at), errors);
+        if addresses[..at].contains(address) {
+            errors.duplicate(&path.index(at), address.clone());
         }
     }
 }
@@ -180,27 +173,21 @@ fn network_data(data: &Value, path: &Path<'_>, errors: &mut Errors) {
 fn allocation(allocation: &Value, claim: &Value, path: &Path<'_>, errors: &mut Errors) {
     let requests = request_names(&claim["spec"]["devices"]);
     let results_path = path.field("devices.results");
-    if fits(allocated(claim), MAX_RESULTS, &results_path, errors) {
-        for (result, path) in results_path.items(allocated(claim)) {
-            reference(text(result, "request"), &requests, &path.field("request"), errors);
-            identity(result, &path, errors);
-            devices::binding_conditions(result, &path, errors);
-            if since(37) {
-                devices::tolerations(result, &path, errors);
-            }
+    for (result, path) in results_path.items(bounded(allocated(claim), MAX_RESULTS, &results_path, errors)) {
+        reference(text(result, "request"), &requests, &path.field("request"), errors);
+        identity(result, &path, errors);
+        devices::binding_conditions(result, &path, errors);
+        if since(37) {
+            devices::tolerations(result, &path, errors);
         }
     }
     let configurations = list(child(allocation, "devices"), "config");
     let list_path = path.field("devices.config");
-    if fits(configurations, MAX_CONFIGURATIONS, &list_path, errors) {
-        for (at, one) in configurations.iter().enumerate() {
-            one_of(one, "source", &["FromClaim", "FromClass"], &list_path.index(at), errors);
-            devices::configuration(one, Some(&requests), &list_path.index(at), errors);
-        }
+    for (one, path) in list_path.items(bounded(configurations, MAX_CONFIGURATIONS, &list_path, errors)) {
+        one_of(one, "source", &["FromClaim", "FromClass"], &path, errors);
+        devices::configuration(one, Some(&requests), &path, errors);
     }
-    if let Some(selector) = allocation.get("nodeSelector") {
-        scheduling::required_nodes(selector, &path.field("nodeSelector"), errors);
-    }
+    optional(allocation, "nodeSelector", scheduling::required_nodes, path, errors);
 }
 
 fn claim_state(row: &Row<'_>) -> String {

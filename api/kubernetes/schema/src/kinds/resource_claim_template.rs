@@ -11,7 +11,7 @@ use crate::validate::{Errors, Path, internal, meta};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
-    validate,
+    validate_spec,
     validate_update,
     table: Table::new(&[Column::NAME, Column::AGE]),
     gate: Some(Gate::DynamicResourceAllocation),
@@ -19,10 +19,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 };
 
 /// The rules of a ResourceClaimTemplate.
-fn validate(object: &Value, errors: &mut Errors) {
-    let path = Path::ROOT.field("spec");
-    meta::of_template(&object["spec"]["metadata"], &path.field("metadata"), errors);
-    claim_spec(child(child(object, "spec"), "spec"), &path.field("spec"), errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    meta::of_template(&spec["metadata"], &path.field("metadata"), errors);
+    claim_spec(child(spec, "spec"), &path.field("spec"), errors);
 }
 
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {

@@ -15,7 +15,7 @@ use crate::versions::since;
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
-    validate,
+    validate_spec,
     validate_update,
     validate_status,
     warn_create,
@@ -32,10 +32,8 @@ const CLASS_SCOPES: [&str; 2] = ["PriorityClass", "VolumeAttributesClass"];
 const FOREIGN_RESOURCE: &str = "unsupported scope applied to resource";
 
 /// The rules of a ResourceQuota.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    amounts(spec, "hard", &path, errors);
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    amounts(spec, "hard", path, errors);
     let named = scopes(spec);
     for (is_broken, detail) in [
         (!named.iter().all(|scope| is_scope(scope)), "unsupported scope"),
@@ -134,9 +132,9 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     }
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
     for name in ["hard", "used"] {
-        amounts(child(object, "status"), name, &Path::ROOT.field("status"), errors);
+        amounts(status, name, path, errors);
     }
 }
 

@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::strategy::Strategy;
+use crate::validate::check::non_empty;
 use crate::validate::read::{child, list, text};
 use crate::validate::selector::{self, label_selector};
 use crate::validate::{Errors, Path, format};
@@ -21,9 +22,7 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
         aggregation(list(rule, "clusterRoleSelectors"), errors);
     }
     for (rule, path) in Path::ROOT.field("rules").items(list(object, "rules")) {
-        if list(rule, "verbs").is_empty() {
-            errors.required(&path.field("verbs"), "verbs must contain at least one value");
-        }
+        non_empty(rule, "verbs", "verbs must contain at least one value", &path, errors);
         let urls = list(rule, "nonResourceURLs");
         if !urls.is_empty() {
             let path = path.field("nonResourceURLs");
@@ -36,11 +35,8 @@ pub(super) fn validate(object: &Value, errors: &mut Errors) {
             }
             continue;
         }
-        for (name, what) in [("apiGroups", "api group"), ("resources", "resource")] {
-            if list(rule, name).is_empty() {
-                errors.required(&path.field(name), format!("resource rules must supply at least one {}", what));
-            }
-        }
+        non_empty(rule, "apiGroups", "resource rules must supply at least one api group", &path, errors);
+        non_empty(rule, "resources", "resource rules must supply at least one resource", &path, errors);
     }
 }
 

@@ -8,16 +8,15 @@ use crate::strategy::Strategy;
 use crate::table::{Column, Table};
 use crate::validate::read::{child, list, map};
 use crate::validate::warnings::Warnings;
-use crate::validate::{Errors, Path, check, format, meta, node_labels, resources, scheduling};
+use crate::validate::{Errors, Path, check, format, node_labels, resources, scheduling};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     create_on_update: true,
     conditional_updates: true,
     allows_any_finalizer: true,
     validate,
-    validate_update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    immutable: &["handler"],
+    warn_write: warn,
     table: Table::new(&[Column::NAME, Column::string("Handler").with(|row| row.text("/handler")), Column::AGE]),
     ..Strategy::new("node.k8s.io/v1", "RuntimeClass")
 };
@@ -38,11 +37,6 @@ fn validate(object: &Value, errors: &mut Errors) {
             errors.duplicate_internal(&path.index(at), toleration, "core/Toleration");
         }
     }
-}
-
-/// What an update may not change.
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    meta::immutable(object, old, "handler", &Path::ROOT, errors);
 }
 
 fn warn(class: &Value, warnings: &mut Warnings) {

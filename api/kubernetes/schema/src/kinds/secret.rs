@@ -11,12 +11,10 @@ use x509_parser::public_key::PublicKey;
 
 use crate::defaults::edit::{child_mut, copy_field, map_text};
 use crate::strategy::{Revalidation, SelectableField, Strategy};
-use crate::table::view::Keys;
-use crate::table::view::{self, Meta, Text, View};
+use crate::table::view::{self, Keys, Meta, Text, View};
 use crate::table::{Cells, Column, Table};
 use crate::validate::check::problems;
 use crate::validate::config_data::{DATA_MAX, decoded_length, keeps_data};
-use crate::validate::meta::immutable;
 use crate::validate::read::{child, map, text};
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path, embedded_json, format};
@@ -27,9 +25,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_update,
     validate,
     revalidation: Revalidation::ContentOrAnnotations,
-    validate_update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    immutable: &["type"],
+    validate_update: keeps_data,
+    warn_write: warn,
     table: Table::borrowed(COLUMNS, |text, now| view::read::<SecretView<'_>>(text, now)),
     ..Strategy::new("v1", "Secret")
 };
@@ -100,12 +98,6 @@ fn docker(data: &Value, key: &str, path: &Path<'_>, errors: &mut Errors) {
     if let Err(error) = embedded_json::parse(&decoded, Value::is_object, "map[string]interface {}") {
         errors.invalid(&path.entry(key), "<secret contents redacted>", error);
     }
-}
-
-/// What a Secret keeps for life.
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    immutable(object, old, "type", &Path::ROOT, errors);
-    keeps_data(object, old, errors);
 }
 
 fn warn(secret: &Value, warnings: &mut Warnings) {

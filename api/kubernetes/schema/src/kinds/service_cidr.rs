@@ -17,7 +17,7 @@ const BETA: Beta = Beta::new(31, 34);
 const V1: Strategy = Strategy {
     status_gate: Some(Gate::ServiceCIDRStatusFieldWiping),
     prepare_status: keep_metadata,
-    validate,
+    validate_spec,
     ratchets: false,
     validate_update,
     table: Table::new(COLUMNS),
@@ -25,9 +25,7 @@ const V1: Strategy = Strategy {
 };
 
 /// A ServiceCIDR: one range, or one of each family.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let ranges = list(spec, "cidrs");
     let path = path.field("cidrs");
     match ranges.len() {
@@ -47,15 +45,14 @@ fn validate(object: &Value, errors: &mut Errors) {
 /// A changed ServiceCIDR: a range of the other family may be added.
 fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     const IMMUTABLE: &str = "field is immutable";
-    let path = Path::ROOT.field("spec");
-    let path = path.field("cidrs");
+    let path = Path::ROOT.field("spec.cidrs");
     let new = list(child(object, "spec"), "cidrs");
     let old = list(child(old, "spec"), "cidrs");
     if new.len() != old.len() && (old.len(), new.len()) != (1, 2) {
         return errors.invalid(&path, object["spec"]["cidrs"].clone(), IMMUTABLE);
     }
     if new.len() > old.len() {
-        validate(object, errors);
+        validate_spec(child(object, "spec"), &Path::ROOT.field("spec"), errors);
     }
     for (at, (new, old)) in new.iter().zip(old).enumerate() {
         if new != old {
@@ -77,7 +74,7 @@ mod tests {
     fn a_prefix_length_has_no_sign_and_no_leading_zero() {
         for (range, count) in [("10.0.0.0/8", 0), ("10.0.0.0/08", 1), ("10.0.0.0/+8", 1)] {
             let mut errors = Errors::default();
-            validate(&json!({"spec": {"cidrs": [range]}}), &mut errors);
+            validate_spec(&json!({"cidrs": [range]}), &Path::ROOT.field("spec"), &mut errors);
             assert_eq!(errors.0.len(), count, "{range}");
         }
     }

@@ -23,7 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     defaults: &[("StatefulSetSpec", default_claims), ("StatefulSetUpdateStrategy", default_strategy)],
 
     name_rule: format::dns_label,
-    validate,
+    validate_spec,
     validate_create,
     validate_update,
     validate_status_update: workload::validate_counters,
@@ -70,9 +70,7 @@ fn warn_spec(set: &Value, claim_field: Option<&str>, warnings: &mut Warnings) {
 }
 
 /// The rules of a StatefulSet.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let policy = text(spec, "podManagementPolicy");
     if !["OrderedReady", "Parallel"].contains(&policy) {
         errors.invalid(&path.field("podManagementPolicy"), policy, "must be 'OrderedReady' or 'Parallel'");
@@ -98,7 +96,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         let retention = child(spec, "persistentVolumeClaimRetentionPolicy");
         one_of(retention, name, &["Retain", "Delete"], &retention_path, errors);
     }
-    non_negative(spec, &["replicas", "minReadySeconds"], &path, errors);
+    non_negative(spec, &["replicas", "minReadySeconds"], path, errors);
     let wanted = child(spec, "selector");
     let selector_path = path.field("selector");
     let template = &with_claims(spec);
@@ -112,7 +110,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         }
     }
     non_negative(child(spec, "ordinals"), &["start"], &path.field("ordinals"), errors);
-    maybe(spec, "serviceName", format::dns_label, &path, errors);
+    maybe(spec, "serviceName", format::dns_label, path, errors);
     if selector::is_valid(wanted) {
         if selector::matches(wanted, labels_of(template)) == Some(false) {
             mismatch(template, &template_path, errors);
@@ -227,7 +225,7 @@ mod tests {
             "template": {"spec": {"containers": [container]}}, "volumeClaimTemplates": [{"metadata": {"name": "data"}}],
         }});
         let mut errors = Errors::default();
-        validate(&set, &mut errors);
+        validate_spec(&set["spec"], &Path::ROOT.field("spec"), &mut errors);
         let missing: Vec<String> = errors.0.iter().map(ToString::to_string).collect();
         let missing: Vec<&String> = missing.iter().filter(|error| error.contains("volumeMounts")).collect();
         assert_eq!(missing, ["spec.template.spec.containers[0].volumeMounts[1].name: Not found: \"logs\""]);

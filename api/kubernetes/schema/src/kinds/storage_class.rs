@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
 use crate::validate::check::{non_empty, problems, supported};
-use crate::validate::meta::{immutable, label_name};
+use crate::validate::meta::label_name;
 use crate::validate::read::{list, text};
 use crate::validate::storage::parameters;
 use crate::validate::warnings::Warnings;
@@ -16,9 +16,8 @@ use crate::validate::{Errors, Path, format, node_labels};
 pub(crate) const STRATEGY: Strategy = Strategy {
     returns_deleted: true,
     validate,
-    validate_update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    immutable: &["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"],
+    warn_write: warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("storage.k8s.io/v1", "StorageClass")
 };
@@ -54,7 +53,7 @@ fn topology<'a>(
     let mut labels = BTreeMap::new();
     for (requirement, path) in path.items(requirements) {
         let key = text(requirement, "key");
-        non_empty(requirement, "values", &path, errors);
+        non_empty(requirement, "values", "", &path, errors);
         let mut values = BTreeSet::new();
         for (at, value) in list(requirement, "values").iter().filter_map(Value::as_str).enumerate() {
             if !values.insert(value) {
@@ -67,13 +66,6 @@ fn topology<'a>(
         }
     }
     labels
-}
-
-/// What an update may not change.
-fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
-    for name in ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"] {
-        immutable(object, old, name, &Path::ROOT, errors);
-    }
 }
 
 fn warn(class: &Value, warnings: &mut Warnings) {

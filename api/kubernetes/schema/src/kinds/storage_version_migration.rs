@@ -20,16 +20,16 @@ const V1: Strategy = Strategy {
     gate: Some(Gate::StorageVersionMigrator),
     conditional_updates: true,
     prepare_status: keep_metadata,
-    validate,
-    validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
+    validate_spec,
+    immutable: &["spec"],
     validate_status_update,
     table: Table::new(COLUMNS),
     ..Strategy::new("storagemigration.k8s.io/v1", "StorageVersionMigration")
 };
 
-fn validate(object: &Value, errors: &mut Errors) {
-    let resource = child(child(object, "spec"), "resource");
-    let path = Path::ROOT.field("spec.resource");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    let resource = child(spec, "resource");
+    let path = path.field("resource");
     if text(resource, "resource").is_empty() {
         errors.required(&path.field("resource"), "resource is required to be set");
     }

@@ -12,8 +12,7 @@ use crate::validate::admission_match::{Variables, is_blank};
 use crate::validate::admission_policy::policy;
 use crate::validate::check::{present, problems, supported};
 use crate::validate::read::{child, list, text};
-use crate::validate::static_name;
-use crate::validate::{Errors, Path, conditions, format};
+use crate::validate::{Errors, Path, conditions, format, static_name};
 
 pub(crate) const STRATEGY: Strategy =
     Strategy { other_versions: &[V1.in_beta("admissionregistration.k8s.io/v1beta1", BETA)], ..V1 };
@@ -28,8 +27,7 @@ const V1: Strategy = Strategy {
     validate,
     validate_status,
     validate_create: static_name::validate,
-    warn_create: static_name::warn,
-    warn_update: |object, _, warnings| static_name::warn(object, warnings),
+    warn_write: static_name::warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicy")
 };
@@ -115,9 +113,7 @@ fn audit_annotations(
     }
 }
 
-fn validate_status(policy: &Value, errors: &mut Errors) {
-    let status = child(policy, "status");
-    let path = Path::ROOT.field("status");
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
     let warnings_path = path.field("typeChecking.expressionWarnings");
     for (at, warning) in list(child(status, "typeChecking"), "expressionWarnings").iter().enumerate() {
         present(warning, "warning", &warnings_path.index(at), errors);
@@ -125,7 +121,7 @@ fn validate_status(policy: &Value, errors: &mut Errors) {
             errors.required(&warnings_path.index(at).field("fieldRef"), "");
         }
     }
-    conditions::validate(status, &path, errors);
+    conditions::validate(status, path, errors);
 }
 
 const COLUMNS: &[Column] = &[

@@ -8,9 +8,8 @@ use crate::table::view::or;
 use crate::table::{Column, Table};
 use crate::validate::admission_match::elements;
 use crate::validate::admission_policy::binding;
-use crate::validate::read::{child, list, map, text};
-use crate::validate::static_name;
-use crate::validate::{Errors, Path};
+use crate::validate::read::{list, map, text};
+use crate::validate::{Errors, Path, static_name};
 
 pub(crate) const STRATEGY: Strategy =
     Strategy { other_versions: &[V1.in_beta("admissionregistration.k8s.io/v1beta1", BETA)], ..V1 };
@@ -21,20 +20,18 @@ const V1: Strategy = Strategy {
     generation: Generation::Spec,
     conditional_updates: true,
     allows_any_finalizer: true,
-    validate,
+    validate_spec,
     validate_create: static_name::validate,
-    warn_create: static_name::warn,
-    warn_update: |object, _, warnings| static_name::warn(object, warnings),
+    warn_write: static_name::warn,
     table: Table::new(COLUMNS),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingAdmissionPolicyBinding")
 };
 
 /// The rules of a ValidatingAdmissionPolicyBinding.
-fn validate(object: &Value, errors: &mut Errors) {
-    binding(object, errors);
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    binding(spec, path, errors);
     let path = path.field("validationActions");
-    let actions: Vec<&str> = elements(child(object, "spec"), "validationActions").collect();
+    let actions: Vec<&str> = elements(spec, "validationActions").collect();
     if actions.is_empty() {
         errors.required(&path, "at least one validation action is required");
     }

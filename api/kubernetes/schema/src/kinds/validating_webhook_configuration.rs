@@ -2,8 +2,7 @@
 
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::static_name;
-use crate::validate::webhook;
+use crate::validate::{static_name, webhook};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Content,
@@ -12,8 +11,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     allows_any_finalizer: true,
     validate: webhook::webhooks,
     validate_create: static_name::validate,
-    warn_create: webhook::warn,
-    warn_update: |object, _, warnings| webhook::warn(object, warnings),
+    warn_write: webhook::warn,
     table: Table::new(&[Column::NAME, Column::integer("Webhooks").with(|row| row.count("/webhooks")), Column::AGE]),
     ..Strategy::new("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration")
 };

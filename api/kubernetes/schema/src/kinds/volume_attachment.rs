@@ -16,7 +16,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     conditional_updates: true,
     returns_deleted: true,
     prepare_status: keep_metadata,
-    validate,
+    validate_spec,
     validate_update,
     validate_status,
     table: Table::new(COLUMNS),
@@ -24,12 +24,10 @@ pub(crate) const STRATEGY: Strategy = Strategy {
 };
 
 /// The rules of a VolumeAttachment.
-fn validate(object: &Value, errors: &mut Errors) {
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     const EXACTLY_ONE: &str = "must specify exactly one of inlineVolumeSpec and persistentVolumeName";
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
     driver_name(text(spec, "attacher"), &path.field("attacher"), errors);
-    formatted(spec, "nodeName", format::dns_subdomain, &path, errors);
+    formatted(spec, "nodeName", format::dns_subdomain, path, errors);
     let source = child(spec, "source");
     let path = path.field("source");
     let name = source["persistentVolumeName"].as_str();
@@ -50,12 +48,10 @@ fn validate_update(object: &Value, old: &Value, errors: &mut Errors) {
     immutable(object, old, "spec", "storage/VolumeAttachmentSpec", &Path::ROOT, errors);
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
     /// Most bytes of all metadata, and of the message of an error. Upstream's messages name the first for both.
     const MAX_METADATA: usize = 256 << 10;
     const MAX_MESSAGE: usize = 1024;
-    let status = child(object, "status");
-    let path = Path::ROOT.field("status");
     let metadata = map(status, "attachmentMetadata").into_iter().flatten();
     if metadata.map(|(key, value)| key.len() + value.as_str().map_or(0, str::len)).sum::<usize>() > MAX_METADATA {
         errors.too_long(&path.field("attachmentMetadata"), MAX_METADATA);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::admission_match::{FAILURE_POLICIES, MATCH_POLICIES, Variables, conditions, elements, is_blank, rule};
-use super::check::{joined, named, non_empty, one_of, problems, supported};
+use super::check::{joined, maybe, named, non_empty, one_of, optional, problems, required, supported};
 use super::error::Errors;
 use super::format;
 use super::path::Path;
@@ -21,10 +21,8 @@ fn match_resources(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Err
     }
     supported(constraints, "matchPolicy", &MATCH_POLICIES, &path, errors);
     for name in ["namespaceSelector", "objectSelector"] {
-        match constraints.get(name) {
-            None => errors.required(&path.field(name), ""),
-            Some(selector) => label_selector(selector, &path.field(name), errors),
-        }
+        required(constraints, name, "", &path, errors);
+        optional(constraints, name, label_selector, &path, errors);
     }
     for name in ["resourceRules", "excludeResourceRules"] {
         for (one, path) in path.field(name).items(list(constraints, name)) {
@@ -44,14 +42,12 @@ fn match_resources(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Err
 /// What both kinds of policies have. Returns the variables for their other expressions.
 pub(crate) fn policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) -> Variables {
     supported(spec, "failurePolicy", &FAILURE_POLICIES, path, errors);
-    if let Some(kind) = spec.get("paramKind") {
-        param_kind(kind, &path.field("paramKind"), errors);
-    }
+    optional(spec, "paramKind", param_kind, path, errors);
     match spec.get("matchConstraints") {
         None => errors.required(&path.field("matchConstraints"), ""),
         Some(constraints) => {
             match_resources(spec, "matchConstraints", path, errors);
-            non_empty(constraints, "resourceRules", &path.field("matchConstraints"), errors);
+            non_empty(constraints, "resourceRules", "", &path.field("matchConstraints"), errors);
         }
     }
     let has_params = spec.get("paramKind").is_some();
@@ -114,19 +110,13 @@ pub(crate) fn mutable_operations(constraints: &Value, path: &Path<'_>, errors: &
 }
 
 /// A binding of either kind of policy; only those of validating policies have actions.
-pub(crate) fn binding(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
-    named(spec, "policyName", format::dns_subdomain, &path, errors);
-    match_resources(spec, "matchResources", &path, errors);
+pub(crate) fn binding(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
+    named(spec, "policyName", format::dns_subdomain, path, errors);
+    match_resources(spec, "matchResources", path, errors);
     let (Some(reference), path) = (spec.get("paramRef"), path.field("paramRef")) else { return };
-    let name = text(reference, "name");
-    let selector = reference.get("selector");
-    problems(if name.is_empty() { Vec::new() } else { format::path_segment(name) }, name, &path.field("name"), errors);
-    if let Some(selector) = selector {
-        label_selector(selector, &path.field("selector"), errors);
-    }
-    match (name.is_empty(), selector.is_none()) {
+    maybe(reference, "name", format::path_segment, &path, errors);
+    optional(reference, "selector", label_selector, &path, errors);
+    match (text(reference, "name").is_empty(), reference.get("selector").is_none()) {
         (false, false) => {
             for field in ["name", "selector"] {
                 errors.forbidden(&path.field(field), "name and selector are mutually exclusive");

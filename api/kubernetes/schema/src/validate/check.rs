@@ -1,5 +1,6 @@
 //! Small checks that many kinds use.
 
+use std::collections::HashSet;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
@@ -13,6 +14,53 @@ use super::read::{int, list, text};
 
 /// Protocols of ports.
 pub(crate) const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
+
+/// The rules of a structure at a path.
+pub(crate) type Check = fn(&Value, &Path<'_>, &mut Errors);
+
+/// A structure that is checked if it is set.
+pub(crate) fn optional(parent: &Value, name: &str, check: Check, path: &Path<'_>, errors: &mut Errors) {
+    if let Some(value) = parent.get(name) {
+        check(value, &path.field(name), errors);
+    }
+}
+
+/// A list whose elements are checked one by one.
+pub(crate) fn each(parent: &Value, name: &str, check: Check, path: &Path<'_>, errors: &mut Errors) {
+    for (item, path) in path.field(name).items(list(parent, name)) {
+        check(item, &path, errors);
+    }
+}
+
+/// A text that no earlier element of its list has.
+pub(crate) fn unique<'a>(value: &'a str, seen: &mut HashSet<&'a str>, path: &Path<'_>, errors: &mut Errors) {
+    if !seen.insert(value) {
+        errors.duplicate(path, value);
+    }
+}
+
+/// The elements of a list that are to be checked. A list that is too long is reported alone.
+pub(crate) fn bounded<'a>(values: &'a [Value], most: usize, path: &Path<'_>, errors: &mut Errors) -> &'a [Value] {
+    if values.len() > most {
+        errors.too_many(path, values.len(), most);
+        return &[];
+    }
+    values
+}
+
+/// Fields that may not be set.
+pub(crate) fn absent(parent: &Value, names: &[&str], detail: &str, path: &Path<'_>, errors: &mut Errors) {
+    for name in names.iter().filter(|name| parent.get(**name).is_some()) {
+        errors.forbidden(&path.field(name), detail);
+    }
+}
+
+/// A field of any type that must be set.
+pub(crate) fn required(parent: &Value, name: &str, detail: &str, path: &Path<'_>, errors: &mut Errors) {
+    if parent.get(name).is_none() {
+        errors.required(&path.field(name), detail);
+    }
+}
 
 /// Adds what a format check found.
 pub(crate) fn problems(problems: Problems, value: &str, path: &Path<'_>, errors: &mut Errors) {
@@ -87,10 +135,25 @@ pub(crate) fn between(parent: &Value, name: &str, range: RangeInclusive<i64>, pa
     }
 }
 
+/// A number in a range; an absent one counts as 0.
+pub(crate) fn within(
+    parent: &Value,
+    name: &str,
+    range: RangeInclusive<i64>,
+    detail: &str,
+    path: &Path<'_>,
+    errors: &mut Errors,
+) {
+    let value = int(parent, name).unwrap_or_default();
+    if !range.contains(&value) {
+        errors.invalid(&path.field(name), value, detail);
+    }
+}
+
 /// A list that needs an element.
-pub(crate) fn non_empty(parent: &Value, name: &str, path: &Path<'_>, errors: &mut Errors) {
+pub(crate) fn non_empty(parent: &Value, name: &str, detail: &str, path: &Path<'_>, errors: &mut Errors) {
     if list(parent, name).is_empty() {
-        errors.required(&path.field(name), "");
+        errors.required(&path.field(name), detail);
     }
 }
 

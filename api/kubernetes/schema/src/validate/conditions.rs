@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use serde_json::Value;
 
-use super::check::{at_least, max_bytes, one_of, present, supported};
+use super::check::{at_least, max_bytes, one_of, present, supported, unique};
 use super::error::Errors;
 use super::meta::label_name;
 use super::path::Path;
-use super::read::{child, list, text};
+use super::read::{list, text};
 use crate::versions::since;
 
 pub(crate) const STATUSES: [&str; 3] = ["False", "True", "Unknown"];
@@ -44,8 +44,8 @@ pub(crate) fn validate(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 /// The status of an object whose conditions only need different types.
-pub(crate) fn distinct_types(object: &Value, errors: &mut Errors) {
-    each_once(child(object, "status"), &Path::ROOT.field("status"), false, errors, |condition, path, errors| {
+pub(crate) fn distinct_types(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    each_once(status, path, false, errors, |condition, path, errors| {
         present(condition, "type", path, errors);
     });
 }
@@ -60,9 +60,7 @@ fn each_once(
 ) {
     let mut seen = HashSet::new();
     for (condition, path) in path.field("conditions").items(list(parent, "conditions")) {
-        if !seen.insert(text(condition, "type")) {
-            errors.duplicate(&if names_item { path } else { path.field("type") }, text(condition, "type"));
-        }
+        unique(text(condition, "type"), &mut seen, &if names_item { path } else { path.field("type") }, errors);
         check(condition, &path, errors);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use kelson_cel::device;
 use serde_json::Value;
 
-use super::check::{formatted, maybe, named, one_of, problems};
+use super::check::{bounded, each, formatted, maybe, named, one_of, problems, unique};
 use super::error::Errors;
 use super::format;
 use super::meta::label_name;
@@ -36,14 +36,6 @@ const MAX_POOL_NAME: usize = 253;
 
 const MAX_IDENTIFIER: usize = 32;
 
-/// A list that is too long is reported alone; returns whether its elements are to be checked.
-pub(crate) fn fits(values: &[Value], most: usize, path: &Path<'_>, errors: &mut Errors) -> bool {
-    if values.len() > most {
-        errors.too_many(path, values.len(), most);
-    }
-    values.len() <= most
-}
-
 /// A list of at most so many elements that differ in their field `key`.
 pub(crate) fn keyed_list(
     all: &[Value],
@@ -53,9 +45,7 @@ pub(crate) fn keyed_list(
     errors: &mut Errors,
     check: impl Fn(&Value, &Path<'_>, &mut Errors),
 ) {
-    if !fits(all, most, path, errors) {
-        return;
-    }
+    let all = bounded(all, most, path, errors);
     all.iter().enumerate().for_each(|(at, one)| check(one, &path.index(at), errors));
     let mut seen = HashSet::new();
     for (at, one) in all.iter().enumerate().filter(|(_, one)| !seen.insert(text(one, key))) {
@@ -80,10 +70,8 @@ pub(crate) fn claim_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let known = request_names(devices);
     keyed_list(all, MAX_REQUESTS, "name", &path.field("requests"), errors, request);
     let constraints = path.field("constraints");
-    if fits(list(devices, "constraints"), MAX_CONSTRAINTS, &constraints, errors) {
-        for (at, constraint) in list(devices, "constraints").iter().enumerate() {
-            self::constraint(constraint, &known, &constraints.index(at), errors);
-        }
+    for (one, path) in constraints.items(bounded(list(devices, "constraints"), MAX_CONSTRAINTS, &constraints, errors)) {
+        constraint(one, &known, &path, errors);
     }
     configurations(devices, &path, Some(&known), errors);
 }
@@ -138,9 +126,7 @@ pub(crate) fn taint(taint: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// The tolerations of a request, or of its result.
 pub(crate) fn tolerations(request: &Value, path: &Path<'_>, errors: &mut Errors) {
-    for (at, one) in list(request, "tolerations").iter().enumerate() {
-        toleration(one, &path.field("tolerations").index(at), errors);
-    }
+    each(request, "tolerations", toleration, path, errors);
 }
 
 fn toleration(toleration: &Value, path: &Path<'_>, errors: &mut Errors) {
@@ -158,13 +144,8 @@ fn toleration(toleration: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 pub(crate) fn selectors(parent: &Value, path: &Path<'_>, errors: &mut Errors) {
     let path = path.field("selectors");
-    let all = list(parent, "selectors");
-    if !fits(all, MAX_SELECTORS, &path, errors) {
-        return;
-    }
-    for (at, selector) in all.iter().enumerate() {
-        let at = path.index(at);
-        let path = at.field("cel");
+    for (selector, path) in path.items(bounded(list(parent, "selectors"), MAX_SELECTORS, &path, errors)) {
+        let path = path.field("cel");
         match selector.get("cel") {
             None => errors.required(&path, ""),
             Some(cel) if text(cel, "expression").len() > MAX_EXPRESSION => {
@@ -219,29 +200,20 @@ pub(crate) fn reference(name: &str, known: &Requests<'_>, path: &Path<'_>, error
 
 /// Requests by name, `REQUEST` or `REQUEST/ALTERNATIVE`.
 fn references(parent: &Value, known: &Requests<'_>, path: &Path<'_>, errors: &mut Errors) {
-    let names = list(parent, "requests");
     let path = path.field("requests");
-    if !fits(names, MAX_REQUESTS, &path, errors) {
-        return;
-    }
+    let names = bounded(list(parent, "requests"), MAX_REQUESTS, &path, errors);
     let mut seen = HashSet::new();
     for (at, name) in names.iter().filter_map(Value::as_str).enumerate() {
         let path = path.index(at);
         reference(name, known, &path, errors);
-        if !seen.insert(name) {
-            errors.duplicate(&path, name);
-        }
+        unique(name, &mut seen, &path, errors);
     }
 }
 
 pub(crate) fn configurations(parent: &Value, path: &Path<'_>, known: Option<&Requests<'_>>, errors: &mut Errors) {
-    let all = list(parent, "config");
     let path = path.field("config");
-    if !fits(all, MAX_CONFIGURATIONS, &path, errors) {
-        return;
-    }
-    for (at, one) in all.iter().enumerate() {
-        configuration(one, known, &path.index(at), errors);
+    for (one, path) in path.items(bounded(list(parent, "config"), MAX_CONFIGURATIONS, &path, errors)) {
+        configuration(one, known, &path, errors);
     }
 }
 
@@ -274,15 +246,13 @@ pub(crate) fn binding_conditions(device: &Value, path: &Path<'_>, errors: &mut E
     for [name, other] in [NAMES, [NAMES[1], NAMES[0]]] {
         let all = list(device, name);
         let path = path.field(name);
-        let is_short = fits(all, MAX_BINDING_CONDITIONS, &path, errors);
+        let is_short = !bounded(all, MAX_BINDING_CONDITIONS, &path, errors).is_empty();
         let mut seen = HashSet::new();
         for (at, condition) in all.iter().filter_map(Value::as_str).enumerate() {
             if is_short {
                 label_name(condition, &path.index(at), errors);
             }
-            if !seen.insert(condition) {
-                errors.duplicate(&path.index(at), condition);
-            }
+            unique(condition, &mut seen, &path.index(at), errors);
             if name == NAMES[1] && success.contains(condition) {
                 errors.invalid(&path.index(at), condition, format!("{name} must not overlap with {other}"));
             }

@@ -36,9 +36,15 @@ pub fn create(object: &Value, ty: &'static Type) -> Vec<FieldError> {
     if !strategy.allows_any_finalizer {
         meta::reserved_finalizers(object, &mut errors);
     }
-    (strategy.validate)(object, &mut errors);
+    contents(object, strategy, &mut errors);
     (strategy.validate_create)(object, &mut errors);
     wording::adapt(ty.name, errors.0)
+}
+
+/// The rules of a kind that do not depend on an old object.
+fn contents(object: &Value, strategy: &Strategy, errors: &mut Errors) {
+    (strategy.validate)(object, errors);
+    (strategy.validate_spec)(child(object, "spec"), &Path::ROOT.field("spec"), errors);
 }
 
 /// Checks an object that is to replace `old`: its own rules, and what may not change.
@@ -54,7 +60,15 @@ pub fn update(object: &Value, old: &Value, ty: &'static Type) -> Vec<FieldError>
     }
     if has_changed(object, old, ty, strategy) {
         if strategy.ratchets {
-            ratchet::check(object, old, &mut errors, strategy.validate);
+            ratchet::check(object, old, &mut errors, |object, errors| contents(object, strategy, errors));
+        }
+        for field in strategy.immutable {
+            match field.strip_prefix("spec.") {
+                Some(name) => {
+                    meta::immutable(&object["spec"], &old["spec"], name, &Path::ROOT.field("spec"), &mut errors)
+                }
+                None => meta::immutable(object, old, field, &Path::ROOT, &mut errors),
+            }
         }
         (strategy.validate_update)(object, old, &mut errors);
     }
@@ -88,7 +102,9 @@ pub fn subresource(object: &Value, old: &Value, ty: &'static Type, written: Subr
 pub fn status(object: &Value, old: &Value, ty: &Type) -> Vec<FieldError> {
     let strategy = strategy_of(ty);
     let mut errors = Errors::default();
-    ratchet::check(object, old, &mut errors, strategy.validate_status);
+    ratchet::check(object, old, &mut errors, |object, errors| {
+        (strategy.validate_status)(child(object, "status"), &Path::ROOT.field("status"), errors);
+    });
     (strategy.validate_status_update)(object, old, &mut errors);
     wording::adapt(ty.name, errors.0)
 }
@@ -101,6 +117,7 @@ pub fn warnings(object: &Value, old: Option<&Value>, ty: &Type) -> Vec<String> {
         None => (strategy.warn_create)(object, &mut warnings),
         Some(old) => (strategy.warn_update)(object, old, &mut warnings),
     }
+    (strategy.warn_write)(object, &mut warnings);
     if old.is_none_or(|old| object.get("spec") != old.get("spec")) {
         (strategy.warn)(object, &mut warnings);
     }

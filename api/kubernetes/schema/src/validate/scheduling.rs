@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
-use super::check::{among, at_least, one_of, problems, supported};
+use super::check::{among, at_least, each, non_empty, one_of, optional, problems, supported, within};
 use super::error::{Errors, Reason};
 use super::format;
 use super::meta::{NameRule, label_name, labels};
@@ -95,9 +95,7 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
     let node = child(affinity, "nodeAffinity");
     let node_path = path.field("nodeAffinity");
-    if let Some(required) = node.get(REQUIRED) {
-        required_nodes(required, &node_path.field(REQUIRED), errors);
-    }
+    optional(node, REQUIRED, required_nodes, &node_path, errors);
     for (term, path) in node_path.field(PREFERRED).items(list(node, PREFERRED)) {
         weight(term, &path, errors);
         node_term(child(term, "preference"), false, &path.field("preference"), errors);
@@ -105,9 +103,7 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
     for kind in ["podAffinity", "podAntiAffinity"] {
         let pod = child(affinity, kind);
         let pod_path = path.field(kind);
-        for (term, path) in pod_path.field(REQUIRED).items(list(pod, REQUIRED)) {
-            pod_term(term, &path, errors);
-        }
+        each(pod, REQUIRED, pod_term, &pod_path, errors);
         for (term, path) in pod_path.field(PREFERRED).items(list(pod, PREFERRED)) {
             weight(term, &path, errors);
             pod_term(child(term, "podAffinityTerm"), &path.field("podAffinityTerm"), errors);
@@ -117,14 +113,8 @@ pub(crate) fn affinity(affinity: &Value, path: &Path<'_>, errors: &mut Errors) {
 
 /// A `NodeSelector`: terms of which a node has to match one.
 pub(crate) fn required_nodes(selector: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let terms = list(selector, "nodeSelectorTerms");
-    let path = path.field("nodeSelectorTerms");
-    if terms.is_empty() {
-        errors.required(&path, "must have at least one node selector term");
-    }
-    for (at, term) in terms.iter().enumerate() {
-        node_term(term, true, &path.index(at), errors);
-    }
+    non_empty(selector, "nodeSelectorTerms", "must have at least one node selector term", path, errors);
+    each(selector, "nodeSelectorTerms", |term, path, errors| node_term(term, true, path, errors), path, errors);
 }
 
 /// `matchLabelKeys` and `mismatchLabelKeys`, whose values in the pod are added to `labelSelector`.
@@ -152,10 +142,7 @@ fn label_keys(term: &Value, path: &Path<'_>, errors: &mut Errors) {
 }
 
 fn weight(term: &Value, path: &Path<'_>, errors: &mut Errors) {
-    let weight = int(term, "weight").unwrap_or_default();
-    if !(1..=100).contains(&weight) {
-        errors.invalid(&path.field("weight"), weight, "must be in the range 1-100");
-    }
+    within(term, "weight", 1..=100, "must be in the range 1-100", path, errors);
 }
 
 fn node_term(term: &Value, is_required: bool, path: &Path<'_>, errors: &mut Errors) {
@@ -196,10 +183,7 @@ pub(crate) fn topology_spread(constraints: &[Value], path: &Path<'_>, errors: &m
         let path = path.index(at);
         let key = text(constraint, "topologyKey");
         let action = text(constraint, "whenUnsatisfiable");
-        let skew = int(constraint, "maxSkew").unwrap_or_default();
-        if skew <= 0 {
-            errors.invalid(&path.field("maxSkew"), skew, "must be greater than zero");
-        }
+        within(constraint, "maxSkew", 1..=i64::MAX, "must be greater than zero", &path, errors);
         if key.is_empty() {
             errors.required(&path.field("topologyKey"), "can not be empty");
         }

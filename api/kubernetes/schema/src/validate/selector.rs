@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::check::problems;
+use super::check::{each, problems};
 use super::error::Errors;
 use super::format;
 use super::meta::{label_name, labels};
@@ -12,10 +12,7 @@ use super::read::{child, list, map, text};
 /// The rules of a label selector.
 pub(crate) fn label_selector(selector: &Value, path: &Path<'_>, errors: &mut Errors) {
     labels(selector.get("matchLabels"), &path.field("matchLabels"), errors);
-    for (at, requirement) in list(selector, "matchExpressions").iter().enumerate() {
-        let list_path = path.field("matchExpressions");
-        label_requirement(requirement, &list_path.index(at), errors);
-    }
+    each(selector, "matchExpressions", label_requirement, path, errors);
 }
 
 fn label_requirement(requirement: &Value, path: &Path<'_>, errors: &mut Errors) {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::admission_match::{
     FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, Variables, conditions, elements, rule,
 };
-use super::check::{problems, supported};
+use super::check::{each, problems, required, supported};
 use super::error::{Errors, quote};
 use super::format;
 use super::path::Path;
@@ -44,15 +44,11 @@ fn webhook(hook: &Value, path: &Path<'_>, errors: &mut Errors) {
     } else if name.split('.').count() < 3 {
         errors.invalid(&name_path, name, "should be a domain with at least three segments separated by dots");
     }
-    for (one, path) in path.field("rules").items(list(hook, "rules")) {
-        rule(one, &path, errors);
-    }
+    each(hook, "rules", rule, path, errors);
     supported(hook, "failurePolicy", &FAILURE_POLICIES, path, errors);
     supported(hook, "matchPolicy", &MATCH_POLICIES, path, errors);
     supported(hook, "reinvocationPolicy", &REINVOCATION_POLICIES, path, errors);
-    if hook.get("sideEffects").is_none() {
-        errors.required(&path.field("sideEffects"), "must specify one of None, NoneOnDryRun");
-    }
+    required(hook, "sideEffects", "must specify one of None, NoneOnDryRun", path, errors);
     supported(hook, "sideEffects", &SIDE_EFFECTS, path, errors);
     if let Some(seconds) = int(hook, "timeoutSeconds").filter(|seconds| !(1..=30).contains(seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";

@@ -9,7 +9,7 @@ use crate::features::{Gate, enabled};
 use crate::strategy::{Conversion, Strategy};
 use crate::table::row::text_at;
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{among, at_least, named, non_negative, problems, supported};
+use crate::validate::check::{among, at_least, each, named, non_empty, non_negative, optional, problems, supported};
 use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, format, resources};
 use crate::versions::since;
@@ -22,7 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     ],
     prepare_create,
     prepare_update,
-    validate,
+    validate_spec,
     validate_status,
     table: Table::new(COLUMNS),
     ..Strategy::new("autoscaling/v2", "HorizontalPodAutoscaler")
@@ -32,7 +32,7 @@ const V1: Strategy = Strategy {
     conversion: Conversion { to_served: conversion::to_v1, to_storage: conversion::to_v2 },
     prepare_create,
     prepare_update,
-    validate,
+    validate_spec,
     validate_status,
     table: Table::new(COLUMNS).after(conversion::to_v2),
     ..Strategy::new("autoscaling/v1", "HorizontalPodAutoscaler")
@@ -81,13 +81,11 @@ fn prepare_update(autoscaler: &mut Map<String, Value>, old: &Value) {
 }
 
 /// The rules of a HorizontalPodAutoscaler.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let minimum = int(spec, "minReplicas").unwrap_or(1);
     let maximum = int(spec, "maxReplicas").unwrap_or_default();
     let least = i64::from(!enabled(Gate::HPAScaleToZero));
-    at_least(spec, "minReplicas", least, &format!("must be greater than or equal to {least}"), &path, errors);
+    at_least(spec, "minReplicas", least, &format!("must be greater than or equal to {least}"), path, errors);
     if maximum < 1 && !since(36) {
         errors.invalid(&path.field("maxReplicas"), maximum, "must be greater than 0");
     } else if maximum == 0 {
@@ -101,18 +99,13 @@ fn validate(object: &Value, errors: &mut Errors) {
     let target = child(spec, "scaleTargetRef");
     reference(target, target["kind"] != "ReplicationController", &path.field("scaleTargetRef"), errors);
     let metrics = list(spec, "metrics");
-    let metrics_path = path.field("metrics");
-    for (at, one) in metrics.iter().enumerate() {
-        metric(one, &metrics_path.index(at), errors);
-    }
+    each(spec, "metrics", metric, path, errors);
     if minimum == 0 && !metrics.iter().any(|metric| matches!(text(metric, "type"), "Object" | "External")) {
         let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
-        errors.forbidden(&metrics_path, detail);
+        errors.forbidden(&path.field("metrics"), detail);
     }
     for name in ["scaleUp", "scaleDown"] {
-        if let Some(rules) = spec["behavior"].get(name) {
-            scaling_rules(rules, &path.field("behavior").field(name), errors);
-        }
+        optional(child(spec, "behavior"), name, scaling_rules, &path.field("behavior"), errors);
     }
 }
 
@@ -229,21 +222,19 @@ fn scaling_rules(rules: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (at, policy) in policies.iter().enumerate() {
         supported(policy, "type", &["Percent", "Pods"], &policies_path.index(at), errors);
     }
-    if policies.is_empty() {
-        errors.required(&policies_path, "must specify at least one Policy");
-    }
+    non_empty(rules, "policies", "must specify at least one Policy", path, errors);
     supported(rules, "selectPolicy", &["Disabled", "Max", "Min"], path, errors);
     if let Some(tolerance) = rules.get("tolerance") {
         resources::quantity("", tolerance, &path.field("tolerance"), errors);
     }
 }
 
-fn validate_status(object: &Value, errors: &mut Errors) {
-    for (condition, path) in Path::ROOT.field("status.conditions").items(list(&object["status"], "conditions")) {
+fn validate_status(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    for (condition, path) in path.field("conditions").items(list(status, "conditions")) {
         non_negative(condition, &["observedGeneration"], &path, errors);
     }
     let counts = ["currentReplicas", "desiredReplicas"];
-    non_negative(child(object, "status"), &counts, &Path::ROOT.field("status"), errors);
+    non_negative(status, &counts, path, errors);
 }
 
 /// Metrics of an autoscaler that are shown.

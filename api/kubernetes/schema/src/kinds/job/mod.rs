@@ -15,7 +15,7 @@ use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::view::{self, Condition, Meta, Text, View, is_true};
 use crate::table::workload::WorkloadSpec;
 use crate::table::{Cells, Column, Table, duration};
-use crate::validate::check::{at_most, domain_path, max_bytes, non_negative, problems, supported};
+use crate::validate::check::{at_most, domain_path, formatted, max_bytes, non_empty, non_negative, supported};
 use crate::validate::error::quote;
 use crate::validate::meta::{IMMUTABLE, immutable};
 use crate::validate::read::{boolean, child, has_condition, int, list, text};
@@ -277,8 +277,7 @@ fn failure_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         at_most(rule, "onPodConditions", MAX_RULES, &path, errors);
         let patterns = list(rule, "onPodConditions");
         for (pattern, path) in path.field("onPodConditions").items(patterns) {
-            let kind = text(pattern, "type");
-            problems(format::qualified_name(kind), kind, &path.field("type"), errors);
+            formatted(pattern, "type", format::qualified_name, &path, errors);
             listed(pattern, "status", &["False", "True", "Unknown"], &path, errors);
         }
         let detail = match (rule.get("onExitCodes"), patterns) {
@@ -320,13 +319,10 @@ fn success_policy(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     /// Longest list of indexes, in bytes.
     const MAX_BYTES: usize = 64 << 10;
     let (Some(policy), Some(completions)) = (spec.get("successPolicy"), int(spec, "completions")) else { return };
-    let rules = list(policy, "rules");
-    let rules_path = path.field("rules");
-    if rules.is_empty() {
-        errors.required(&rules_path, "at least one rules must be specified when the successPolicy is specified");
-    }
+    let detail = "at least one rules must be specified when the successPolicy is specified";
+    non_empty(policy, "rules", detail, path, errors);
     at_most(policy, "rules", MAX_RULES, path, errors);
-    for (rule, path) in rules_path.items(rules) {
+    for (rule, path) in path.field("rules").items(list(policy, "rules")) {
         let mut bounds = vec![(completions, "specified completions")];
         if let Some(indexes) = rule["succeededIndexes"].as_str() {
             max_bytes(rule, "succeededIndexes", MAX_BYTES, &path, errors);

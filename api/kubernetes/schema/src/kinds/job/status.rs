@@ -38,10 +38,8 @@ struct Transition<'a> {
 }
 
 /// The rules of a status on its own.
-pub(super) fn validate(job: &Value, errors: &mut Errors) {
-    let status = child(job, "status");
-    let path = Path::ROOT.field("status");
-    non_negative(status, &["active", "succeeded", "failed", "ready", "terminating"], &path, errors);
+pub(super) fn validate(status: &Value, path: &Path<'_>, errors: &mut Errors) {
+    non_negative(status, &["active", "succeeded", "failed", "ready", "terminating"], path, errors);
     let uncounted_path = path.field("uncountedTerminatedPods");
     let mut seen = HashSet::new();
     for name in ["succeeded", "failed"] {

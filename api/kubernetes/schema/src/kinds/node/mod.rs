@@ -23,8 +23,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_create: validate::swap,
     revalidation: Revalidation::Always,
     validate_update: validate::update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: table::TABLE,
     ..Strategy::new("v1", "Node")
 };

@@ -6,7 +6,7 @@ use kelson_common::cidr;
 use serde_json::Value;
 
 use crate::features::{Gate, enabled};
-use crate::validate::check::{among, at_least, if_set, ip, named, problems};
+use crate::validate::check::{among, at_least, if_set, ip, named, non_empty, problems, unique};
 use crate::validate::meta::IMMUTABLE;
 use crate::validate::network::warn_ip;
 use crate::validate::pod_spec::{linux_user, profiles};
@@ -162,9 +162,7 @@ fn device_health(devices: &[Value], path: &Path<'_>, errors: &mut Errors) {
             Some(length) if length > MAX_MESSAGE => errors.too_long(&path.field("message"), MAX_MESSAGE),
             _ => {}
         }
-        if !seen.insert(text(device, "resourceID")) {
-            errors.duplicate(&path.field("resourceID"), text(device, "resourceID"));
-        }
+        unique(text(device, "resourceID"), &mut seen, &path.field("resourceID"), errors);
     }
 }
 
@@ -208,9 +206,7 @@ fn claims(status: &Value, spec: &Value, errors: &mut Errors) {
         if !known.contains(name) {
             errors.invalid(&path.field("name"), name, "must match the name of an entry in `spec.resourceClaims`");
         }
-        if !seen.insert(name) {
-            errors.duplicate(&path.field("name"), name);
-        }
+        unique(name, &mut seen, &path.field("name"), errors);
         if_set(claim, "resourceClaimName", format::dns_subdomain, &path, errors);
     }
     if let Some(extended) = status.get("extendedResourceClaimStatus") {
@@ -223,9 +219,7 @@ fn extended_claim(claim: &Value, spec: &Value, path: &Path<'_>, errors: &mut Err
     let containers: HashMap<&str, &Value> = containers.map(|one| (text(one, "name"), one)).collect();
     let mappings = list(claim, "requestMappings");
     let mappings_path = path.field("requestMappings");
-    if mappings.is_empty() {
-        errors.required(&mappings_path, "at least one request mapping is required");
-    }
+    non_empty(claim, "requestMappings", "at least one request mapping is required", path, errors);
     let mut seen = HashSet::new();
     for (at, mapping) in mappings.iter().enumerate() {
         let request = text(mapping, "requestName");

@@ -13,7 +13,7 @@ use crate::strategy::{Beta, Conversion, SelectableField, Strategy};
 use crate::table::{Column, Table};
 use crate::validate::check::problems;
 use crate::validate::read::{child, int, text};
-use crate::validate::{Errors, Path, format, meta, signers};
+use crate::validate::{Errors, Path, format, signers};
 
 /// Objects are stored in the beta version, as in kube-apiserver 1.37, so that 1.36 reads them.
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -37,7 +37,7 @@ const V1: Strategy = Strategy {
     conditional_updates: true,
     prepare_status: keep_metadata,
     validate_create,
-    validate_update: |object, old, errors| meta::immutable(object, old, "spec", &Path::ROOT, errors),
+    immutable: &["spec"],
     validate_status_update: status::validate,
     table: Table::new(COLUMNS),
     ..Strategy::new("certificates.k8s.io/v1", "PodCertificateRequest")

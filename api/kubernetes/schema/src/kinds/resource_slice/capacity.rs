@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::features::{Gate, enabled};
 use crate::schema::quantity::Amount;
-use crate::validate::devices::fits;
+use crate::validate::check::bounded;
 use crate::validate::read::{child, list};
 use crate::validate::resources::{UNIT, amount};
 use crate::validate::{Errors, Path};
@@ -49,7 +49,7 @@ fn values(all: &[Value], default: &Value, total: &Value, path: &Path<'_>, errors
     for (at, pair) in all.windows(2).enumerate().filter(|(_, pair)| amount(&pair[0]) > amount(&pair[1])) {
         errors.invalid(&path.index(at + 1), shown(&pair[1]), "values must be sorted in ascending order");
     }
-    let checked = if fits(all, MAX_VALUES, path, errors) { all } else { &[] };
+    let checked = bounded(all, MAX_VALUES, path, errors);
     for (at, value) in checked.iter().enumerate() {
         if amount(value) > amount(total) {
             let detail = format!("option is larger than capacity value: {}", shown(total));

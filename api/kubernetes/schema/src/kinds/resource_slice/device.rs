@@ -3,8 +3,8 @@
 use serde_json::{Map, Value};
 
 use super::capacity;
-use crate::validate::check::{formatted, maybe, named};
-use crate::validate::devices::{self, binding_conditions, fits, keyed_list, property_name};
+use crate::validate::check::{bounded, formatted, maybe, named, optional};
+use crate::validate::devices::{self, binding_conditions, keyed_list, property_name};
 use crate::versions::since;
 
 use crate::validate::read::{boolean, list, map, text};
@@ -23,12 +23,9 @@ const MAX_COUNTERS: usize = 32;
 pub(super) fn validate(device: &Value, selects_nodes: bool, path: &Path<'_>, errors: &mut Errors) {
     formatted(device, "name", format::dns_label, path, errors);
     properties(device, path, errors);
-    let taints = list(device, "taints");
     let taints_path = path.field("taints");
-    if fits(taints, MAX_TAINTS, &taints_path, errors) {
-        for (taint, path) in taints_path.items(taints) {
-            devices::taint(taint, &path, errors);
-        }
+    for (taint, path) in taints_path.items(bounded(list(device, "taints"), MAX_TAINTS, &taints_path, errors)) {
+        devices::taint(taint, &path, errors);
     }
     let consumed = list(device, "consumesCounters");
     let consumed_path = path.field("consumesCounters");
@@ -130,9 +127,7 @@ pub(super) fn node_selection(
     errors: &mut Errors,
 ) -> Vec<String> {
     maybe(parent, "nodeName", format::dns_subdomain, path, errors);
-    if let Some(selector) = parent.get("nodeSelector") {
-        scheduling::required_nodes(selector, &path.field("nodeSelector"), errors);
-    }
+    optional(parent, "nodeSelector", scheduling::required_nodes, path, errors);
     let mut given = Vec::new();
     for name in ["nodeName", "nodeSelector"].iter().chain(flags) {
         match parent.get(*name) {

@@ -10,10 +10,10 @@ use crate::defaults::edit::map_text;
 use crate::features::Gate;
 use crate::strategy::{Generation, SelectableField, Strategy};
 use crate::table::{Column, Table};
-use crate::validate::check::at_least;
+use crate::validate::check::{at_least, within};
 use crate::validate::devices::{keyed_list, pool_name};
 use crate::validate::meta::{IMMUTABLE, immutable};
-use crate::validate::read::{boolean, child, int, list, text};
+use crate::validate::read::{boolean, child, list, text};
 use crate::validate::storage::driver_name;
 use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path};
@@ -28,10 +28,9 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     generation: Generation::Spec,
     returns_deleted: true,
     defaults: &[("DeviceTaint", default_time)],
-    validate,
+    validate_spec,
     validate_update,
-    warn_create: warn,
-    warn_update: |object, _, warnings| warn(object, warnings),
+    warn_write: warn,
     table: Table::new(COLUMNS),
     gate: Some(Gate::DynamicResourceAllocation),
     ..Strategy::new("resource.k8s.io/v1", "ResourceSlice")
@@ -51,14 +50,12 @@ pub(super) fn default_time(taint: &mut Map<String, Value>) {
 }
 
 /// The rules of a ResourceSlice.
-fn validate(object: &Value, errors: &mut Errors) {
-    let spec = child(object, "spec");
-    let path = Path::ROOT.field("spec");
+fn validate_spec(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     driver_name(text(spec, "driver"), &path.field("driver"), errors);
     pool(child(spec, "pool"), &path.field("pool"), errors);
-    nodes(spec, &path, errors);
+    nodes(spec, path, errors);
     if spec.get("sharedCounters").is_some() && spec.get("devices").is_some() {
-        errors.invalid(&path, "", "only one of `sharedCounters` or `devices` is allowed");
+        errors.invalid(path, "", "only one of `sharedCounters` or `devices` is allowed");
     }
     let devices = list(spec, "devices");
     let is_advanced = |device: &Value| ["taints", "consumesCounters"].iter().any(|name| !list(device, name).is_empty());
@@ -75,10 +72,7 @@ fn validate(object: &Value, errors: &mut Errors) {
 
 fn pool(pool: &Value, path: &Path<'_>, errors: &mut Errors) {
     pool_name(text(pool, "name"), &path.field("name"), errors);
-    let number = |name: &str| int(pool, name).unwrap_or_default();
-    if number("resourceSliceCount") <= 0 {
-        errors.invalid(&path.field("resourceSliceCount"), number("resourceSliceCount"), "must be greater than zero");
-    }
+    within(pool, "resourceSliceCount", 1..=i64::MAX, "must be greater than zero", path, errors);
     at_least(pool, "generation", 0, "must be greater than or equal to zero", path, errors);
 }
 

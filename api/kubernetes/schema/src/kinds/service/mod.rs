@@ -39,8 +39,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate_status_update: |service, old, errors| {
         ratchet::check(service, old, errors, |service, errors| validate::status(service, old, errors));
     },
-    warn_create: warnings::warn,
-    warn_update: |service, _, warnings| warnings::warn(service, warnings),
+    warn_write: warnings::warn,
     warn_status: warnings::warn_status,
     table: table::TABLE,
     ..Strategy::new("v1", "Service")

@@ -7,7 +7,8 @@ use serde_json::Value;
 use super::spec::{family_of, is_external, is_headless, needs_health_port, texts};
 use crate::features::{self, Gate};
 use crate::validate::check::{
-    PROTOCOLS, cidr, endpoint_ip, if_set, ip, maybe, one_of, port_number, port_or_name, problems, supported,
+    PROTOCOLS, absent, cidr, endpoint_ip, if_set, ip, maybe, one_of, port_number, port_or_name, problems, supported,
+    unique, within,
 };
 use crate::validate::meta::labels;
 use crate::validate::network::not_an_ip;
@@ -72,9 +73,8 @@ fn topology_annotations(object: &Value, errors: &mut Errors) {
 }
 
 fn external_name(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
-    for name in ["clusterIPs", "ipFamilies", "ipFamilyPolicy"].into_iter().filter(|name| spec.get(name).is_some()) {
-        errors.forbidden(&path.field(name), "may not be set for ExternalName services");
-    }
+    let fields = ["clusterIPs", "ipFamilies", "ipFamilyPolicy"];
+    absent(spec, &fields, "may not be set for ExternalName services", path, errors);
     let name = text(spec, "externalName");
     match name.strip_suffix('.').unwrap_or(name) {
         "" => errors.required(&path.field("externalName"), ""),
@@ -118,9 +118,7 @@ fn each_port(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
             errors.required(&path.field("name"), "");
         } else if !name.is_empty() {
             problems(format::dns_label(name), name, &path.field("name"), errors);
-            if !names.insert(name) {
-                errors.duplicate(&path.field("name"), name);
-            }
+            unique(name, &mut names, &path.field("name"), errors);
         }
         port_number(int(port, "port").unwrap_or_default(), &path.field("port"), errors);
         one_of(port, "protocol", &PROTOCOLS, &path, errors);
@@ -161,11 +159,9 @@ fn affinity(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     let config = child(spec, "sessionAffinityConfig");
     match text(spec, "sessionAffinity") {
         "ClientIP" => {
-            let seconds = int(child(config, "clientIP"), "timeoutSeconds").unwrap_or_default();
-            if !(1..=MAX_SECONDS).contains(&seconds) {
-                let detail = format!("must be greater than 0 and less than {MAX_SECONDS}");
-                errors.invalid(&config_path.field("clientIP").field("timeoutSeconds"), seconds, detail);
-            }
+            let detail = format!("must be greater than 0 and less than {MAX_SECONDS}");
+            let path = config_path.field("clientIP");
+            within(child(config, "clientIP"), "timeoutSeconds", 1..=MAX_SECONDS, &detail, &path, errors);
         }
         "None" if !config.is_null() => {
             errors.forbidden(&config_path, "must not be set when session affinity is None");
@@ -198,9 +194,7 @@ pub(super) fn cluster_ips(spec: &Value, old_spec: &Value, errors: &mut Errors) {
         if !["IPv4", "IPv6"].contains(&family) {
             errors.not_supported(&families_path.index(at), family, &["IPv4", "IPv6"]);
         }
-        if !seen.insert(family) {
-            errors.duplicate(&families_path.index(at), family);
-        }
+        unique(family, &mut seen, &families_path.index(at), errors);
     }
     supported(spec, "ipFamilyPolicy", &["PreferDualStack", "RequireDualStack", "SingleStack"], &path, errors);
     let known = known(old_spec, "clusterIPs");

@@ -7,8 +7,8 @@ use serde_json::Value;
 use super::{environment, mounts, security};
 use crate::features::{Gate, enabled};
 use crate::validate::check::{
-    PROTOCOLS, among, at_least, at_most, named, non_negative, one_of, port_number, port_or_name, present, problems,
-    supported,
+    PROTOCOLS, absent, among, at_least, at_most, named, non_negative, one_of, port_number, port_or_name, present,
+    problems, supported, unique,
 };
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
@@ -40,10 +40,7 @@ pub(super) fn containers(containers: &[Value], around: &Surroundings<'_>, path: 
     let mut names = HashSet::new();
     for (container, path) in path.items(containers) {
         common(container, around, &path, errors);
-        let name = text(container, "name");
-        if !names.insert(name) {
-            errors.duplicate(&path.field("name"), name);
-        }
+        unique(text(container, "name"), &mut names, &path.field("name"), errors);
         running(container, around, &path, errors);
         restart_rules(container, false, &path, errors);
     }
@@ -63,20 +60,14 @@ pub(super) fn init_containers(
         common(container, around, &one_path, errors);
         restart_rules(container, true, &one_path, errors);
         host_ports(std::slice::from_ref(container), path, errors);
-        let name = text(container, "name");
-        if !names.insert(name) {
-            errors.duplicate(&one_path.field("name"), name);
-        }
+        unique(text(container, "name"), &mut names, &one_path.field("name"), errors);
         if text(container, "restartPolicy") == "Always" {
             running(container, around, &one_path, errors);
             continue;
         }
-        for name in ["lifecycle"].iter().chain(&PROBES) {
-            if container.get(*name).is_some() {
-                let detail = "may not be set for init containers without restartPolicy=Always";
-                errors.forbidden(&one_path.field(name), detail);
-            }
-        }
+        let detail = "may not be set for init containers without restartPolicy=Always";
+        absent(container, &["lifecycle"], detail, &one_path, errors);
+        absent(container, &PROBES, detail, &one_path, errors);
         for (at, policy) in list(container, "resizePolicy").iter().enumerate() {
             if policy["restartPolicy"] == "RestartContainer" && since(36) {
                 let detail = "must not be set to 'RestartContainer' for non-sidecar initContainers";
@@ -101,18 +92,13 @@ pub(super) fn ephemeral_containers(around: &Surroundings<'_>, path: &Path<'_>, e
         common(container, around, &path, errors);
         let name = text(container, "name");
         let target = text(container, "targetContainerName");
-        if !names.insert(name) {
-            errors.duplicate(&path.field("name"), name);
-        }
+        unique(name, &mut names, &path.field("name"), errors);
         if !target.is_empty() && !others.contains(target) {
             errors.not_found(&path.field("targetContainerName"), target);
         }
-        for name in ["lifecycle", "ports", "resizePolicy", "restartPolicy", "restartPolicyRules"].iter().chain(&PROBES)
-        {
-            if container.get(*name).is_some() {
-                errors.forbidden(&path.field(name), UNSET);
-            }
-        }
+        let fields = ["lifecycle", "ports", "resizePolicy", "restartPolicy", "restartPolicyRules"];
+        absent(container, &fields, UNSET, &path, errors);
+        absent(container, &PROBES, UNSET, &path, errors);
         if child(container, "resources").as_object().is_some_and(|resources| !resources.is_empty()) {
             errors.forbidden(&path.field("resources"), UNSET);
         }
@@ -150,9 +136,7 @@ fn resize_policies(policies: &[Value], spec: &Value, path: &Path<'_>, errors: &m
     for (at, policy) in policies.iter().enumerate() {
         let name = text(policy, "resourceName");
         let restart = text(policy, "restartPolicy");
-        if !names.insert(name) {
-            errors.duplicate(&path.index(at), name);
-        }
+        unique(name, &mut names, &path.index(at), errors);
         for (value, values) in [(name, ["cpu", "memory"]), (restart, ["NotRequired", "RestartContainer"])] {
             if value.is_empty() {
                 errors.required(path, "");

@@ -5,7 +5,7 @@
 use serde_json::Value;
 
 use super::visit::each_container;
-use crate::validate::check::if_set;
+use crate::validate::check::{absent, if_set};
 use crate::validate::error::Errors;
 use crate::validate::format;
 use crate::validate::path::Path;
@@ -48,13 +48,9 @@ pub(super) fn pod(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
         ),
         other => return errors.not_supported(&path.field("os"), other, &["linux", "windows"]),
     };
-    for name in of_spec.iter().filter(|name| spec.get(**name).is_some()) {
-        errors.forbidden(&path.field(name), detail);
-    }
+    absent(spec, of_spec, detail, path, errors);
     let mut check = |owner: &Value, path: &Path<'_>| {
-        for name in foreign.iter().filter(|name| child(owner, "securityContext").get(**name).is_some()) {
-            errors.forbidden(&path.field("securityContext").field(name), detail);
-        }
+        absent(child(owner, "securityContext"), foreign, detail, &path.field("securityContext"), errors);
     };
     check(spec, path);
     each_container(spec, path, check);

@@ -7,7 +7,9 @@ use serde_json::Value;
 use super::container::{self, Surroundings};
 use super::{operating_system, profiles, security, volume};
 use crate::schema;
-use crate::validate::check::{between, if_set, ip, maybe, maybe_one_of, named, one_of, problems};
+use crate::validate::check::{
+    between, formatted, if_set, ip, maybe, maybe_one_of, named, one_of, problems, required, unique,
+};
 use crate::validate::decode::decode;
 use crate::validate::error::Errors;
 use crate::validate::path::Path;
@@ -85,9 +87,7 @@ pub(crate) fn template(template: &Value, path: &Path<'_>, errors: &mut Errors) {
 /// The rules of a specification. `metadata` is that of the pod, and `None` for a template.
 fn pod_spec(spec: &Value, metadata: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
     let grace = int(spec, "terminationGracePeriodSeconds");
-    if grace.is_none() {
-        errors.required(&path.field("terminationGracePeriodSeconds"), "");
-    }
+    required(spec, "terminationGracePeriodSeconds", "", path, errors);
     let name = metadata.map(|metadata| text(metadata, "name"));
     let around = Surroundings {
         spec,
@@ -258,15 +258,12 @@ fn search_domains(domains: &[Value], path: &Path<'_>, errors: &mut Errors) {
 
 fn gates(spec: &Value, path: &Path<'_>, errors: &mut Errors) {
     for (gate, path) in path.field("readinessGates").items(list(spec, "readinessGates")) {
-        let kind = text(gate, "conditionType");
-        problems(format::qualified_name(kind), kind, &path.field("conditionType"), errors);
+        formatted(gate, "conditionType", format::qualified_name, &path, errors);
     }
     let mut seen = HashSet::new();
     for (gate, path) in path.field("schedulingGates").items(list(spec, "schedulingGates")) {
         let name = text(gate, "name");
         problems(format::qualified_name(name), name, &path, errors);
-        if !seen.insert(name) {
-            errors.duplicate(&path, name);
-        }
+        unique(name, &mut seen, &path, errors);
     }
 }

@@ -6,7 +6,7 @@ use regex::Regex;
 use serde_json::Value;
 
 use crate::validate::check::{
-    between, descending_path, if_set, maybe, named, no_backsteps, non_empty, present, problems, supported,
+    between, descending_path, if_set, maybe, named, no_backsteps, non_empty, present, problems, required, supported,
 };
 use crate::validate::error::Errors;
 use crate::validate::format;
@@ -87,7 +87,7 @@ pub(crate) fn source(kind: &str, source: &Value, is_persistent: bool, path: &Pat
         "awsElasticBlockStore" | "gcePersistentDisk" if source["partition"] != 0 => {
             between(source, "partition", 1..=255, path, errors);
         }
-        "cephfs" | "rbd" => non_empty(source, "monitors", path, errors),
+        "cephfs" | "rbd" => non_empty(source, "monitors", "", path, errors),
         "glusterfs" if source["endpointsNamespace"] == "" => {
             let detail = "if the endpointnamespace is set, it must be a valid namespace name";
             errors.invalid(&path.field("endpointsNamespace"), "", detail);
@@ -175,9 +175,7 @@ fn fibre_channel(source: &Value, path: &Path<'_>, errors: &mut Errors) {
         _ => {}
     }
     if !targets.is_empty() {
-        if source.get("lun").is_none() {
-            errors.required(&path.field("lun"), "lun is required if targetWWNs is specified");
-        }
+        required(source, "lun", "lun is required if targetWWNs is specified", path, errors);
         between(source, "lun", 0..=255, path, errors);
     }
 }

@@ -122,37 +122,6 @@ impl Gateway {
             connections.wait().await;
         }
     }
-
-    /// Answers a request whose body is still on its way.
-    async fn receive(
-        &self,
-        connection: &ConnectionIdentity,
-        extension: Option<&dyn Extension>,
-        closing: &CancellationToken,
-        request: Request<Body>,
-    ) -> Response<Body> {
-        let (mut parts, body) = request.into_parts();
-        if let Some(peer) = connection.peer {
-            parts.extensions.insert(peer);
-        }
-        let user = self.0.access.authenticator.authenticate(&self.0.cluster, connection, &mut parts).await;
-        if let Some(extension) = extension.filter(|extension| parts.uri.path().starts_with(extension.prefix())) {
-            return Box::pin(extension::answer(&self.0, extension, user.ok(), parts, body)).await;
-        }
-        let body = RequestBody::from(body);
-        let user = match user {
-            Ok(user) => user,
-            Err(refused) => {
-                if let Some(audit) = &self.0.audit {
-                    AuditTrail::unauthenticated(audit, &self.0.cluster.catalog.load(), &parts);
-                }
-                return refused.response();
-            }
-        };
-        parts.extensions.insert(closing.clone());
-        let response = exchange::answer(&self.0, &user, parts, body, false).await;
-        super::revocation::limit_stream(&self.0, &user, response)
-    }
 }
 
 /// What the requests of a connection share.
@@ -203,7 +172,7 @@ impl Connection {
         let identity = client.identity(&self.gateway.0.access.authenticator, &self.gateway.0.cluster.registry);
         // Allocating first lets the compiler build the future in its place, without a copy of its whole size.
         let answer = Box::write(Box::new_uninit(), async move {
-            let answer = pin!(self.gateway.receive(&identity, self.extension.as_deref(), &self.shutdown, request));
+            let answer = pin!(self.receive(&identity, request));
             let answered = panics::catch_future(recovery::COMPONENT, answer).await;
             let mut response = answered.unwrap_or_else(|_| recovery::failure().response());
             if let Some(directives) = &self.gateway.0.cluster.config.strict_transport_security {
@@ -212,5 +181,32 @@ impl Connection {
             response
         });
         reserve::place(Box::into_pin(answer), || recovery::failure().response())
+    }
+
+    /// Answers a request whose body is still on its way.
+    async fn receive(&self, identity: &ConnectionIdentity, request: Request<Body>) -> Response<Body> {
+        let state = &self.gateway.0;
+        let extension = self.extension.as_deref();
+        let (mut parts, body) = request.into_parts();
+        if let Some(peer) = identity.peer {
+            parts.extensions.insert(peer);
+        }
+        let user = state.access.authenticator.authenticate(&state.cluster, identity, &mut parts).await;
+        if let Some(extension) = extension.filter(|extension| parts.uri.path().starts_with(extension.prefix())) {
+            return Box::pin(extension::answer(state, extension, user.ok(), parts, body)).await;
+        }
+        let body = RequestBody::from(body);
+        let user = match user {
+            Ok(user) => user,
+            Err(refused) => {
+                if let Some(audit) = &state.audit {
+                    AuditTrail::unauthenticated(audit, &state.cluster.catalog.load(), &parts);
+                }
+                return refused.response();
+            }
+        };
+        parts.extensions.insert(self.shutdown.clone());
+        let response = exchange::answer(state, &user, parts, body, false).await;
+        super::revocation::limit_stream(state, &user, response)
     }
 }

@@ -80,13 +80,10 @@ fn check_service(cluster: &ClusterState, namespace: &str, name: &str, port: u16)
         return Err(refuse("ServicePortError", format!("{place} is not listening on port {port}")));
     };
     let port_name = found["name"].as_str().unwrap_or("");
-    match cluster.outbound.services.resolve(namespace, name, port) {
-        Ok(_) => Ok(()),
-        Err(_) => {
-            let message = format!("endpointslices for {place} have no addresses with port name {port_name:?}");
-            Err(refuse("MissingEndpoints", message))
-        }
-    }
+    cluster.outbound.services.resolve(namespace, name, port).map(drop).map_err(|_| {
+        let message = format!("endpointslices for {place} have no addresses with port name {port_name:?}");
+        refuse("MissingEndpoints", message)
+    })
 }
 
 /// Why a server has not sent its APIResourceList, with the message of the condition.
@@ -105,9 +102,8 @@ async fn discover(cluster: &ClusterState, api: &AggregatedApi, server: &Server) 
         response.map_err(|error| Failure::NoResponse(format!("failing or missing response from {url}: {error}")))?;
     if !response.status().is_success() {
         let status = response.status().as_u16();
-        return Err(Failure::Status(format!(
-            "failing or missing response from {url}: bad status from {url}: {status}"
-        )));
+        let message = format!("failing or missing response from {url}: bad status from {url}: {status}");
+        return Err(Failure::Status(message));
     }
     Ok(serde_json::from_slice(response.body()).unwrap_or_default())
 }

@@ -30,11 +30,8 @@ pub(crate) struct ServiceResolver {
 
 /// The ready endpoints of a slice, each with the port of this name.
 fn ready<'a>(slice: &'a Value, port_name: &str) -> Vec<(&'a Value, u16)> {
-    let port = list_at(slice, "/ports")
-        .iter()
-        .find(|port| text_at(port, "/name") == port_name)
-        .and_then(|port| port["port"].as_u64())
-        .and_then(|port| u16::try_from(port).ok());
+    let named = list_at(slice, "/ports").iter().find(|port| text_at(port, "/name") == port_name);
+    let port = named.and_then(|port| u16::try_from(port["port"].as_u64()?).ok());
     let is_ready = |endpoint: &&Value| endpoint.pointer("/conditions/ready") != Some(&Value::Bool(false));
     list_at(slice, "/endpoints").iter().filter(is_ready).filter_map(|endpoint| Some((endpoint, port?))).collect()
 }
@@ -93,11 +90,9 @@ impl ServiceResolver {
         port: u16,
         address: impl Fn(&Value, u16) -> Option<Address>,
     ) -> Result<Address, String> {
-        let port_name = list_at(service, "/spec/ports")
-            .iter()
-            .find(|entry| entry["port"] == port)
-            .map(|entry| text_at(entry, "/name"))
-            .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+        let declared = list_at(service, "/spec/ports").iter().find(|entry| entry["port"] == port);
+        let declared = declared.ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+        let port_name = text_at(declared, "/name");
         let of_service = self.slices_of(namespace, name);
         let mut endpoints: Vec<_> = of_service.iter().flat_map(|slice| ready(slice, port_name)).collect();
         endpoints.shuffle(&mut rand::rng());
@@ -108,12 +103,8 @@ impl ServiceResolver {
     /// The EndpointSlices of a Service.
     pub(super) fn slices_of(&self, namespace: &str, name: &str) -> Vec<Value> {
         let slices = self.slices.entries(namespace);
-        slices
-            .iter()
-            .filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some())
-            .filter_map(|entry| entry.parse())
-            .filter(|slice| text_at(slice, SERVICE_LABEL) == name)
-            .collect()
+        let likely = slices.iter().filter(|entry| memchr::memmem::find(&entry.labels(), name.as_bytes()).is_some());
+        likely.filter_map(|entry| entry.parse()).filter(|slice| text_at(slice, SERVICE_LABEL) == name).collect()
     }
 
     /// A Node that claims to be simulated. Only its kubelet can confirm that.

@@ -10,14 +10,14 @@ use crate::request::fields::{self, FieldRequirement};
 use crate::request::selector::{is_label_requirement, is_label_selector};
 use crate::status::{ApiResult, Cause, StatusError};
 use crate::validate;
+use crate::validate::read::{list, text};
 
 /// `SubjectAccessReview`.
 pub async fn subject(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()> {
     let mut errors = check_spec(&review["spec"], true);
     errors.extend(check_metadata(review, "must be empty"));
     refuse(request, errors)?;
-    let user = user(&review["spec"]);
-    answer(request, &user, review).await;
+    answer(request, &user(&review["spec"]), review).await;
     Ok(())
 }
 
@@ -38,8 +38,7 @@ pub async fn local(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()
         errors.push(invalid("spec.nonResourceAttributes", &value, "disallowed on this kind of request"));
     }
     refuse(request, errors)?;
-    let user = user(&review["spec"]);
-    answer(request, &user, review).await;
+    answer(request, &user(&review["spec"]), review).await;
     Ok(())
 }
 
@@ -65,19 +64,16 @@ fn check_spec(spec: &Value, names_user: bool) -> Vec<Cause> {
     let mut errors = Vec::new();
     let resource = &spec["resourceAttributes"];
     let path = &spec["nonResourceAttributes"];
+    let needs_one = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
     match (resource.is_null(), path.is_null()) {
         (false, false) | (true, true) if versions::since(37) => {
-            let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-            errors.push(invalid("spec", &if path.is_null() { "null".into() } else { printed(path) }, why));
+            errors.push(invalid("spec", &if path.is_null() { "null".into() } else { printed(path) }, needs_one));
         }
         (false, false) => {
             let why = "cannot be specified in combination with resourceAttributes";
             errors.push(invalid("spec.nonResourceAttributes", &printed(path), why));
         }
-        (true, true) => {
-            let why = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
-            errors.push(invalid("spec.resourceAttributes", "null", why));
-        }
+        (true, true) => errors.push(invalid("spec.resourceAttributes", "null", needs_one)),
         _ => {}
     }
     let has_group = spec["groups"].as_array().is_some_and(|groups| !groups.is_empty());
@@ -108,8 +104,7 @@ fn check_spec(spec: &Value, names_user: bool) -> Vec<Cause> {
 
 /// A path and its verb with the names of Go's struct.
 fn printed(attributes: &Value) -> String {
-    let text = |field: &str| attributes[field].as_str().unwrap_or("");
-    format!("{{\"Path\":{:?},\"Verb\":{:?}}}", text("path"), text("verb"))
+    format!("{{\"Path\":{:?},\"Verb\":{:?}}}", text(attributes, "path"), text(attributes, "verb"))
 }
 
 fn check_metadata(review: &Value, why: &str) -> Option<Cause> {
@@ -135,13 +130,11 @@ async fn answer(request: &ApiRequest<'_>, user: &User, review: &mut Value) {
     let spec = &review["spec"];
     let resource = &spec["resourceAttributes"];
     let path = &spec["nonResourceAttributes"];
-    let text = |value: &'_ Value, field: &str| value[field].as_str().unwrap_or("").to_string();
     let (selector, problem) = field_selector(&resource["fieldSelector"]);
     let labels = label_selector(&resource["labelSelector"]);
     let mut problems: Vec<_> = problem.into_iter().chain(label_problem(&resource["labelSelector"])).collect();
-    let fields =
+    let [group, version, plural, subresource, namespace, name] =
         ["group", "version", "resource", "subresource", "namespace", "name"].map(|field| text(resource, field));
-    let [group, version, plural, subresource, namespace, name] = fields.each_ref().map(String::as_str);
     let version = if version.is_empty() { "*" } else { version };
     let resource_attributes = (!resource.is_null()).then_some(ResourceAttributes {
         group,
@@ -155,7 +148,7 @@ async fn answer(request: &ApiRequest<'_>, user: &User, review: &mut Value) {
     });
     let verb = text(if resource.is_null() { path } else { resource }, "verb");
     let path = text(path, "path");
-    let attributes = Attributes { user, verb: &verb, path: &path, resource: resource_attributes };
+    let attributes = Attributes { user, verb, path, resource: resource_attributes };
     let verdict = request.access.authorizer.evaluate(&attributes, true).await;
     let mut status = json!({"allowed": verdict.allowed});
     if verdict.denied {
@@ -200,18 +193,15 @@ fn field_selector(selector: &Value) -> (Vec<FieldRequirement>, Option<String>) {
 
 /// The text of a label selector, without its invalid requirements.
 fn label_selector(selector: &Value) -> String {
-    let valid = requirements(selector)
-        .into_iter()
-        .filter(|(key, operator, values)| is_label_requirement(key, operator, values));
-    let terms = valid.map(|(key, operator, values)| match operator {
+    let mut valid = requirements(selector);
+    valid.retain(|(key, operator, values)| is_label_requirement(key, operator, values));
+    let terms = valid.into_iter().map(|(key, operator, values)| match operator {
         "Exists" => key.to_string(),
         "DoesNotExist" => format!("!{key}"),
         _ => format!("{key} {} ({})", operator.to_lowercase(), values.join(",")),
     });
-    terms
-        .chain(selector["rawSelector"].as_str().filter(|raw| !raw.is_empty()).map(String::from))
-        .collect::<Vec<_>>()
-        .join(",")
+    let raw = selector["rawSelector"].as_str().filter(|raw| !raw.is_empty());
+    terms.chain(raw.map(String::from)).collect::<Vec<_>>().join(",")
 }
 
 /// What is wrong with a label selector.
@@ -227,12 +217,8 @@ fn label_problem(selector: &Value) -> Option<String> {
 
 /// Key, operator and values of each requirement of a selector.
 fn requirements(selector: &Value) -> Vec<(&str, &str, Vec<&str>)> {
-    let all = selector["requirements"].as_array().into_iter().flatten();
-    all.map(|requirement| {
-        let values = requirement["values"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        (requirement["key"].as_str().unwrap_or(""), requirement["operator"].as_str().unwrap_or(""), values.collect())
-    })
-    .collect()
+    let values = |requirement| list(requirement, "values").iter().filter_map(Value::as_str).collect();
+    list(selector, "requirements").iter().map(|one| (text(one, "key"), text(one, "operator"), values(one))).collect()
 }
 
 /// The evaluation error for a selector of which `valid` of `all` requirements count.

@@ -163,10 +163,8 @@ impl Claim<'_> {
             (Ok(_), Some(_)) => {}
             (Ok(address), None) => addresses[at] = address.to_string().into(),
             (Err(why), None) => {
-                let name = &self.owner.name;
-                return Err(StatusError::internal(format!(
-                    "failed to allocate a serviceIP for Service {name:?}: {why}"
-                )));
+                let message = format!("failed to allocate a serviceIP for Service {:?}: {why}", self.owner.name);
+                return Err(StatusError::internal(message));
             }
             (Err(why), Some(_)) => {
                 let detail = format!("{}: failed to allocate IP {asked}: {why}", Value::from(addresses.clone()));

@@ -16,7 +16,7 @@ use serde_json::Value;
 
 use crate::handlers::{self, dispatch};
 use crate::request::{ApiRequest, negotiation};
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 use crate::{User, protobuf, validate};
 
 /// Stands between the authorization of a request and its handler.
@@ -38,10 +38,7 @@ pub trait Interceptor: Send + Sync {
 
 /// Passes a request to an interceptor.
 #[inline(never)]
-pub(crate) fn run<'a>(
-    interceptor: &'a dyn Interceptor,
-    request: &'a ApiRequest<'a>,
-) -> BoxFuture<'a, ApiResult<Response<Body>>> {
+pub(crate) fn run<'a>(interceptor: &'a dyn Interceptor, request: &'a ApiRequest<'a>) -> BoxFuture<'a, Answer> {
     Box::pin(async move { interceptor.intercept(InterceptedRequest(request)).await.map_err(|failure| failure.0) })
 }
 

@@ -76,6 +76,9 @@ pub(crate) enum FailureClass {
 /// Result of a handler.
 pub type ApiResult<T> = Result<T, StatusError>;
 
+/// The response to a request, or its refusal.
+pub(crate) type Answer = ApiResult<Response<Body>>;
+
 impl StatusError {
     /// A failure without details.
     pub fn new(code: StatusCode, reason: &'static str, message: impl Into<String>) -> StatusError {
@@ -243,6 +246,11 @@ impl StatusError {
         let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
         let failure = StatusError::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message);
         failure.with_cause("ResourceVersionTooLarge", "Too large resource version", "").with_retry_after(1)
+    }
+
+    /// 503.
+    pub fn unavailable(message: String) -> StatusError {
+        StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
     }
 
     /// 504: the request took longer than it may.
@@ -428,8 +436,7 @@ impl From<StoreError> for StatusError {
             }
             // Retry-After makes client-go repeat any request. It replaces kube-apiserver's wait for a connection.
             down @ StoreError::Unavailable(_) => {
-                StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", down.to_string())
-                    .with_retry_after(u32::from(!down.may_have_written()))
+                StatusError::unavailable(down.to_string()).with_retry_after(u32::from(!down.may_have_written()))
             }
             // What kube-apiserver makes of an error that it does not know: etcd's text, and no reason.
             full @ StoreError::NoSpace => StatusError::plain(full.to_string()),
@@ -453,7 +460,7 @@ pub(crate) fn response_with(status: StatusCode, media_type: &'static str, body: 
 }
 
 /// A 301 response.
-pub(crate) fn moved(location: &str) -> ApiResult<Response<Body>> {
+pub(crate) fn moved(location: &str) -> Answer {
     let mut response = Response::new(full(""));
     *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
     response.headers_mut().insert(header::LOCATION, HeaderValue::from_str(location).map_err(StatusError::internal)?);

@@ -19,7 +19,7 @@ use crate::cache::Entry;
 use crate::controlplane::progress::Step;
 use crate::custom::priority;
 use crate::defaults::local_availability;
-use crate::object::list_at;
+use crate::object::{list_at, metadata_text};
 use crate::registry::Catalog;
 use crate::server::{ServerState, local};
 
@@ -100,7 +100,7 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
             (true, false) => Removal::Custom,
             (true, true) => Removal::All,
         };
-        registration::sync(&client, &catalog, &entries, &state.cluster, removal, &state.progress).await;
+        registration::sync(&state, &catalog, &entries, removal).await;
         state.aggregator.registered.cancel();
         if is_complete {
             *handled = Handled { catalog: Arc::downgrade(&catalog), revisions };
@@ -131,11 +131,8 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
     let mut current = Vec::with_capacity(apis.len() + 1);
     for ((api, object), check) in remote.iter().zip(checks) {
         write_status(&client, object, &check).await;
-        let mut api = AggregatedApi::clone(api);
-        api.is_available = check.is_available;
-        api.resources = check.resources;
-        api.document = check.document;
-        current.push(Arc::new(api));
+        let Check { is_available, resources, document, .. } = check;
+        current.push(Arc::new(AggregatedApi { is_available, resources, document, ..AggregatedApi::clone(api) }));
     }
     publish(&state, current);
     (!apis.is_empty(), is_all_available && !is_played && is_registered())
@@ -185,7 +182,7 @@ async fn write_status(client: &Arc<dyn Transport>, object: &Value, check: &Check
 async fn put_status(client: &Arc<dyn Transport>, object: &Value, status: Value) {
     let mut changed = object.clone();
     changed["status"] = status;
-    let name = object.pointer("/metadata/name").and_then(Value::as_str).unwrap_or("");
+    let name = metadata_text(object, "name");
     // After a conflict the next round tries again.
     if let Err(error) = send(client, Method::PUT, &format!("{PATH}/{name}/status"), &changed).await {
         tracing::warn!(%error, name, "the status of an APIService could not be written");

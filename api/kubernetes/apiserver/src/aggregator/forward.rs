@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION};
-use http::{Request, Response, StatusCode};
+use http::{Response, StatusCode};
 use http_body_util::BodyExt;
 use kelson_schema::features::{self, Feature};
 use kelson_wire::kube::{Body, full};
@@ -14,8 +14,8 @@ use super::{AggregatedApi, Aggregator, ApiBackend, resource_metrics};
 use crate::User;
 use crate::cluster::ClusterState;
 use crate::request::info::RequestInfo;
-use crate::status::{ApiResult, StatusError, response_with};
-use crate::subresources::connect::{is_upgrade, relay};
+use crate::status::{Answer, StatusError, response_with};
+use crate::subresources::connect::{is_upgrade, outgoing, relay};
 use crate::subresources::proxy::remove_hop_by_hop;
 
 /// Maximum duration until the server begins its response.
@@ -78,13 +78,12 @@ pub(crate) async fn forward(
     aggregator: &Aggregator,
     api: &AggregatedApi,
     request: ForwardedRequest<'_>,
-) -> ApiResult<Response<Body>> {
+) -> Answer {
     let ForwardedRequest { user, parts, body, info } = request;
     let server = match &api.backend {
         ApiBackend::Server(server) => server,
         ApiBackend::Simulated { why, .. } => {
-            let message = format!("{} is not served: {why}", api.name);
-            return Err(StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message));
+            return Err(StatusError::unavailable(format!("{} is not served: {why}", api.name)));
         }
         ApiBackend::ResourceMetrics => return resource_metrics::answer(cluster, &aggregator.metrics, info).await,
     };
@@ -104,10 +103,7 @@ pub(crate) async fn forward(
     if is_upgrade {
         return relay(&cluster.outbound, parts, headers, server, path).await;
     }
-    let mut request = Request::new(full(body.clone()));
-    *request.method_mut() = parts.method.clone();
-    *request.uri_mut() = path.parse().map_err(StatusError::internal)?;
-    *request.headers_mut() = headers;
+    let request = outgoing(&parts.method, path, headers, body.clone())?;
     match cluster.outbound.send(server, request, RESPONSE_TIMEOUT).await {
         // Clients would follow it with their credentials.
         Ok(response) if response.status().is_redirection() && response.headers().contains_key(LOCATION) => Ok(refusal(
@@ -126,6 +122,7 @@ pub(crate) async fn forward(
 mod tests {
     use std::sync::Arc;
 
+    use http::Request;
     use kelson_wire::model::ModelStore;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;

@@ -10,10 +10,10 @@ use serde_json::{Value, json};
 
 use super::priorities;
 use crate::cache::Entry;
-use crate::cluster::ClusterState;
 use crate::controlplane::default_objects;
-use crate::controlplane::progress::{StartProgress, Step};
+use crate::controlplane::progress::Step;
 use crate::registry::Catalog;
+use crate::server::{ServerState, local};
 
 /// Path of the objects.
 pub(super) const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
@@ -80,14 +80,9 @@ pub(super) enum Removal {
 }
 
 /// Creates missing APIServices and deletes those of group versions that are gone.
-pub(super) async fn sync(
-    client: &Arc<dyn Transport>,
-    catalog: &Catalog,
-    known: &[Arc<Entry>],
-    cluster: &ClusterState,
-    removal: Removal,
-    progress: &StartProgress,
-) {
+pub(super) async fn sync(state: &Arc<ServerState>, catalog: &Catalog, known: &[Arc<Entry>], removal: Removal) {
+    let cluster = &state.cluster;
+    let client = &local::loopback(state);
     let Some(served) = catalog.find("apiregistration.k8s.io", "v1", "apiservices") else { return };
     let mut wanted = wanted(catalog, cluster.config.resource_metrics);
     let mut failed = None;
@@ -101,7 +96,7 @@ pub(super) async fn sync(
         failed = default_objects::create(cluster, served.clone(), object).await.err().map(BoxError::from).or(failed);
     }
     if failed.is_none() {
-        progress.finish(Step::Registration);
+        state.progress.finish(Step::Registration);
     }
 
     for entry in known {

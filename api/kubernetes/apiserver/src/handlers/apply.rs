@@ -1,8 +1,7 @@
 //! Server-side apply of a configuration.
 
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_schema::versions;
-use kelson_wire::kube::Body;
 use serde_json::Value;
 
 use super::decode::{self, FieldValidation};
@@ -10,18 +9,17 @@ use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::served_view;
 use super::{create, encode, guaranteed_update};
 use crate::field_manager::{self, Applied, FieldManager};
-use crate::kinds;
 use crate::object::metadata_text;
 use crate::registry::strategy;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 use crate::validate;
 
 /// Attempts against others that create or delete the same object.
 const MAX_ATTEMPTS: usize = 16;
 
 /// `PATCH` with a configuration to apply. Creates an object that does not exist.
-pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn apply(request: &ApiRequest<'_>) -> Answer {
     let served = &request.target.served;
     let name = &request.target.name;
     let config = configuration(request)?;
@@ -46,10 +44,7 @@ pub async fn apply(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
         })
         .await;
         match updated {
-            Ok(outcome) => {
-                kinds::wait_applied(request, outcome.revision).await;
-                return encode::updated(request, &outcome);
-            }
+            Ok(outcome) => return encode::updated(request, &outcome).await,
             Err(error) if error.code() == StatusCode::NOT_FOUND && request.target.subresource.is_none() => {}
             Err(error) => return Err(error),
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use http::{Response, StatusCode};
-use kelson_wire::kube::{Body, timestamp};
+use http::StatusCode;
+use kelson_wire::kube::timestamp;
 use kelson_wire::store::Object;
 use serde_json::json;
 
@@ -13,13 +13,13 @@ use crate::cache::Entry;
 use crate::cluster::ClusterState;
 use crate::request::ApiRequest;
 use crate::request::selector::Selector;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 
 /// How long the store gets to answer.
 const STORE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `GET` of one status or of all.
-pub async fn read(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn read(request: &ApiRequest<'_>) -> Answer {
     let cluster = request.cluster;
     let served = &request.target.served;
     let wanted = &request.target.name;

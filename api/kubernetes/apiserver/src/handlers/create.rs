@@ -1,9 +1,8 @@
 //! Creating an object.
 
 use bytes::Bytes;
-use http::{Method, Response, StatusCode};
+use http::{Method, StatusCode};
 use kelson_schema::versions;
-use kelson_wire::kube::Body;
 use serde_json::Value;
 
 use super::{decode, encode, metadata_repair};
@@ -16,11 +15,11 @@ use crate::field_manager::{self, FieldManager};
 use crate::object::{check_depth, metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{Answer, ApiResult, Cause, StatusError};
 use crate::{defaults, json_scan, kinds};
 
 /// `POST` to a collection.
-pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn create(request: &ApiRequest<'_>) -> Answer {
     if let Some(created) = repeated_pod::create(request).await? {
         return Ok(created);
     }
@@ -32,7 +31,7 @@ pub async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 /// Creates a decoded object of the requested version; also for an update or an apply of what does not exist.
-pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> ApiResult<Response<Body>> {
+pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
     let resource = request.resource();
     let namespace = request.target.namespace.as_str();
     let dry_run = request.query.dry_run()?;

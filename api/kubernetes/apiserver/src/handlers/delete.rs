@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use http::{Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::StatusCode;
 use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
@@ -16,7 +15,7 @@ use crate::kinds::{self, DeletionStep, GraceInputs};
 use crate::object::metadata_text;
 use crate::registry::Resource;
 use crate::request::{ApiRequest, DeleteOptions};
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 
 /// Deletions of one collection that run at a time.
 const MAX_PARALLEL: usize = 16;
@@ -44,7 +43,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<(DeleteOptions, bool)> {
 }
 
 /// `DELETE` of an object.
-pub async fn delete(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn delete(request: &ApiRequest<'_>) -> Answer {
     let (options, dry_run) = options(request)?;
     if options.is_unsafe() {
         return Box::pin(unsafe_delete::delete(request, dry_run)).await;
@@ -67,7 +66,7 @@ pub async fn delete(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 }
 
 /// `DELETE` of a collection, narrowed by selectors.
-pub async fn delete_collection(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn delete_collection(request: &ApiRequest<'_>) -> Answer {
     let (options, dry_run) = options(request)?;
     let page = list::page(request).await?;
     let resource = request.resource();

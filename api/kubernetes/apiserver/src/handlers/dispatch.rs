@@ -1,16 +1,15 @@
 //! From a method and a path to the handler.
 
 use futures_util::future::BoxFuture;
-use http::{Method, Response};
+use http::Method;
 use kelson_schema::versions;
-use kelson_wire::kube::Body;
 
 use super::{component_status, create, delete, get, list, patch, unsafe_delete, update, watch};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::request::path::is_dots;
 use crate::reviews;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 use crate::subresources::{binding, connect, eviction, log, proxy, scale, token};
 
 /// Whether a request may stay open for long, so that neither the limits nor the timeout count it.
@@ -40,13 +39,13 @@ fn check_restrictions(request: &ApiRequest<'_>) -> ApiResult<()> {
 }
 
 /// [`run`] for a request that another one causes. The future is boxed because it is a part of itself.
-pub(crate) fn run_nested<'a>(request: &'a ApiRequest<'a>) -> BoxFuture<'a, ApiResult<Response<Body>>> {
+pub(crate) fn run_nested<'a>(request: &'a ApiRequest<'a>) -> BoxFuture<'a, Answer> {
     Box::pin(run(request))
 }
 
 /// Runs the verb that method and path ask for. Each handler is boxed, so that a request pays only for the size of its
 /// own future.
-pub(crate) async fn run(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn run(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let method = &request.parts.method;
     if is_dots(&target.name) {

@@ -11,19 +11,18 @@ use serde_json::Value;
 
 use crate::cache::Entry;
 use crate::cluster::WriteResult;
-use crate::json_scan;
-use crate::protobuf;
 use crate::registry::{Resource, Subresource, strategy};
 use crate::request::ApiRequest;
 use crate::request::negotiation::Form;
-use crate::status::{ApiResult, StatusError, response_with};
+use crate::status::{Answer, ApiResult, StatusError, response_with};
 use crate::table::{self, Include};
+use crate::{json_scan, kinds, protobuf};
 
 /// A stored object as the response.
 ///
 /// # Errors
 /// 500 if the stored bytes are no object.
-pub fn stored(request: &ApiRequest<'_>, status: StatusCode, value: &Bytes, revision: i64) -> ApiResult<Response<Body>> {
+pub fn stored(request: &ApiRequest<'_>, status: StatusCode, value: &Bytes, revision: i64) -> Answer {
     let value = request.resource().decode_text(protobuf::stored_json(value).map_err(StatusError::internal)?);
     with_version(request, status, &value, revision)
 }
@@ -32,29 +31,26 @@ pub fn stored(request: &ApiRequest<'_>, status: StatusCode, value: &Bytes, revis
 ///
 /// # Errors
 /// As above.
-pub fn written(request: &ApiRequest<'_>, status: StatusCode, text: &[u8], revision: i64) -> ApiResult<Response<Body>> {
+pub fn written(request: &ApiRequest<'_>, status: StatusCode, text: &[u8], revision: i64) -> Answer {
     let splice = |at: usize| json_scan::splice_at(b"", text, (&(at..at), &(0..0)), revision, b"");
     let spliced = json_scan::value_start(text, 0, "metadata").and_then(splice);
     whole(request, status, spliced.ok_or_else(|| StatusError::internal("the object has no metadata"))?.text.into())
 }
 
-/// The result of an update as the response. A removed object does not get the defaults of the storage version.
+/// The result of an update as the response, once it has taken effect. A removed object does not get the defaults of
+/// the storage version.
 ///
 /// # Errors
 /// As above.
-pub(super) fn updated(request: &ApiRequest<'_>, result: &WriteResult) -> ApiResult<Response<Body>> {
+pub(super) async fn updated(request: &ApiRequest<'_>, result: &WriteResult) -> Answer {
+    kinds::wait_applied(request, result.revision).await;
     if result.is_removed {
         return with_version(request, StatusCode::OK, &result.bytes, result.revision);
     }
     stored(request, StatusCode::OK, &result.bytes, result.revision)
 }
 
-fn with_version(
-    request: &ApiRequest<'_>,
-    status: StatusCode,
-    text: &Bytes,
-    revision: i64,
-) -> ApiResult<Response<Body>> {
+fn with_version(request: &ApiRequest<'_>, status: StatusCode, text: &Bytes, revision: i64) -> Answer {
     let spliced = json_scan::splice(b"", text, revision, b"")
         .ok_or_else(|| StatusError::internal("the stored value is no JSON object"))?;
     whole(request, status, spliced.text.into())
@@ -64,7 +60,7 @@ fn with_version(
 ///
 /// # Errors
 /// 500 if it cannot be put into the form asked for.
-pub fn entry(request: &ApiRequest<'_>, status: StatusCode, entry: &Entry) -> ApiResult<Response<Body>> {
+pub fn entry(request: &ApiRequest<'_>, status: StatusCode, entry: &Entry) -> Answer {
     whole(request, status, entry.object())
 }
 
@@ -72,13 +68,13 @@ pub fn entry(request: &ApiRequest<'_>, status: StatusCode, entry: &Entry) -> Api
 ///
 /// # Errors
 /// 500 if it cannot be put into the form asked for.
-pub fn created(request: &ApiRequest<'_>, status: StatusCode, value: &Value) -> ApiResult<Response<Body>> {
+pub fn created(request: &ApiRequest<'_>, status: StatusCode, value: &Value) -> Answer {
     let resource = request.resource();
     whole(request, status, resource.decode_text(crate::cluster::serialize(value, resource, usize::MAX)?))
 }
 
 /// A finished object text as the response.
-fn whole(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiResult<Response<Body>> {
+fn whole(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Answer {
     let served = &request.target.served;
     let text = if served.is_stored() { text } else { served.present(&text)?.into_owned().into() };
     finish(request, status, text)
@@ -89,7 +85,7 @@ fn whole(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiResult
 ///
 /// # Errors
 /// 406 if the client asks for a list, 400 for wrong options of a table.
-pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> ApiResult<Response<Body>> {
+pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Answer {
     let resource = &request.target.served.resource;
     let body = match request.accept.form {
         Form::Object => text,

@@ -1,16 +1,15 @@
 //! Reading one object.
 
-use http::{Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::StatusCode;
 
 use super::encode;
 use crate::cache::Entry;
 use crate::request::ApiRequest;
 use crate::request::query::resource_version;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 
 /// `GET` of an object: from the store, or with a resource version from the cache.
-pub async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn get(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     if request.query.flag("export") {
         return Err(StatusError::bad_request("the export parameter, deprecated since v1.14, is no longer supported"));

@@ -1,16 +1,15 @@
 //! Reads of a past state, with which an interceptor imitates a cache that lags.
 
-use http::{Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::StatusCode;
 
 use super::{encode, list, watch};
 use crate::cache::Snapshot;
 use crate::request::ApiRequest;
 use crate::request::selector::Selector;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 
 /// Answers a get, a list or a watch from the state at `revision`.
-pub(crate) async fn read_at(request: &ApiRequest<'_>, revision: i64) -> ApiResult<Response<Body>> {
+pub(crate) async fn read_at(request: &ApiRequest<'_>, revision: i64) -> Answer {
     let target = &request.target;
     let query = &request.query;
 

@@ -1,8 +1,6 @@
 //! Patching an object, or its status.
 
-use http::Response;
 use kelson_schema::versions;
-use kelson_wire::kube::Body;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
 
@@ -16,8 +14,8 @@ use crate::fast_path::status;
 use crate::patch::{PatchKind, go_text};
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
-use crate::{field_manager, kinds, validate};
+use crate::status::{Answer, ApiResult, Cause, StatusError};
+use crate::{field_manager, validate};
 
 /// The members of an operation of a JSON patch; all but the last are strings.
 const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
@@ -30,7 +28,7 @@ pub(crate) struct ParsedPatch {
 }
 
 /// `PATCH` of an object or of its status.
-pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn patch(request: &ApiRequest<'_>) -> Answer {
     let kind = patch_kind(request)?;
     if kind == PatchKind::Apply {
         return Box::pin(apply::apply(request)).await;
@@ -41,7 +39,7 @@ pub async fn patch(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     Box::pin(patch_tree(request, kind)).await
 }
 
-async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Response<Body>> {
+async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> Answer {
     // An absent object is reported before a malformed patch; since 1.37 only if that is JSON.
     let mut parsed = ParsedPatch::parse(request, kind);
     if parsed.is_err() && versions::since(37) && serde_json::from_slice::<IgnoredAny>(request.body).is_err() {
@@ -78,8 +76,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> ApiResult<Resp
         Ok(value)
     })
     .await?;
-    kinds::wait_applied(request, outcome.revision).await;
-    encode::updated(request, &outcome)
+    encode::updated(request, &outcome).await
 }
 
 /// Warns of the `findings` in a patch and of the unknown fields that decoding has dropped from its result.

@@ -1,8 +1,7 @@
 //! Deleting an object that cannot be decrypted or decoded, without admission and finalizers.
 
 use bytes::Bytes;
-use http::{Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::StatusCode;
 use kelson_wire::store::{ListOptions, Written};
 
 use super::encode;
@@ -10,7 +9,7 @@ use crate::auth::Decision;
 use crate::cache::Entry;
 use crate::kinds;
 use crate::request::{ApiRequest, DeleteOptions};
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 
 /// The right that is needed beside `delete`.
 const VERB: &str = "unsafe-delete-ignore-read-errors";
@@ -23,7 +22,7 @@ pub(super) fn is_asked(request: &ApiRequest<'_>) -> bool {
 
 /// # Errors
 /// 403 without the right, 409 for an object that can be read.
-pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> ApiResult<Response<Body>> {
+pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> Answer {
     let resource = request.resource();
     let name = &request.target.name;
     request.notes.annotate("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");

@@ -2,9 +2,8 @@
 
 use std::borrow::Cow;
 
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_schema::versions::since;
-use kelson_wire::kube::Body;
 use serde_json::Value;
 
 use super::guaranteed_update::recorded_update;
@@ -14,13 +13,12 @@ use super::{create, decode, encode};
 use crate::cluster::CurrentObject;
 use crate::fast_path::{flat_writes, status};
 use crate::field_manager::{self, FieldManager};
-use crate::kinds;
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, FailureClass};
+use crate::status::{Answer, ApiResult, FailureClass};
 
 /// `PUT` of an object or of its status or finalizers.
-pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub async fn replace(request: &ApiRequest<'_>) -> Answer {
     decode::check_options(request)?;
     if let Some(renewed) = flat_writes::renew_lease(request).await? {
         return Ok(renewed);
@@ -31,7 +29,7 @@ pub async fn replace(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     Box::pin(replace_tree(request)).await
 }
 
-async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+async fn replace_tree(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let mut value = decode_replacement(request).await?;
     check_name(request, &value)?;
@@ -51,10 +49,7 @@ async fn replace_tree(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, &mut change).await;
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
-        (Ok(outcome), _) => {
-            kinds::wait_applied(request, outcome.revision).await;
-            encode::updated(request, &outcome)
-        }
+        (Ok(outcome), _) => encode::updated(request, &outcome).await,
         // 1.33 compares the uid with that of an absent object for all kinds.
         (Err(error), Some(value)) if (may_create || !since(34)) && error.code() == StatusCode::NOT_FOUND => {
             match metadata_text(&value, "uid") {

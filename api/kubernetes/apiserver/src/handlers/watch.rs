@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream;
-use http::{Response, StatusCode};
+use http::StatusCode;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use kelson_schema::features::{self, Feature};
@@ -23,7 +23,7 @@ use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
 use crate::request::{ApiRequest, list_options};
-use crate::status::{ApiResult, StatusError, response_with};
+use crate::status::{Answer, ApiResult, StatusError, response_with};
 use crate::subresources::connect::messages;
 
 /// Changes taken from the ring at a time.
@@ -43,7 +43,7 @@ const MAX_TIMEOUT: Duration = Duration::from_secs(7 * 86_400);
 const LAST_BOOKMARK_AFTER: Duration = Duration::from_secs(2);
 
 /// `GET …?watch=true`. With a `past` state, the watch begins with its objects and goes on from its revision.
-pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> ApiResult<Response<Body>> {
+pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> Answer {
     let resource = request.resource();
     let query = &request.query;
     list_options::check(query, true)?;
@@ -145,7 +145,7 @@ pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> Api
 }
 
 /// The response with these events, over a WebSocket if the client asks for one.
-fn stream_of(request: &ApiRequest<'_>, events: Body) -> ApiResult<Response<Body>> {
+fn stream_of(request: &ApiRequest<'_>, events: Body) -> Answer {
     let is_protobuf = request.accept.encoding == Encoding::Protobuf;
     let events = match messages::serve_events(request, events, is_protobuf)? {
         Ok(accepted) => return Ok(accepted),

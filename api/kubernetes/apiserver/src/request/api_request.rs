@@ -4,8 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::Response;
-use kelson_wire::kube::Body;
 use tokio::time::Instant;
 
 use super::negotiation::Accept;
@@ -19,10 +17,10 @@ use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::fast_path::FastPaths;
 use crate::registry::Resource;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 
 /// Runs the handler of a request.
-pub(crate) type Dispatch = for<'a> fn(&'a ApiRequest<'a>) -> BoxFuture<'a, ApiResult<Response<Body>>>;
+pub(crate) type Dispatch = for<'a> fn(&'a ApiRequest<'a>) -> BoxFuture<'a, Answer>;
 
 /// One request on its way through a handler, with the parts of the server that handlers and admission may use.
 pub(crate) struct ApiRequest<'a> {

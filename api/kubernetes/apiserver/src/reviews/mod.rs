@@ -4,16 +4,15 @@ mod access;
 mod identity;
 mod rules;
 
-use http::{Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::StatusCode;
 
 use crate::cluster::system_fields;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 use crate::{admission, handlers};
 
 /// `POST` of a review.
-pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     handlers::check_options(request)?;
     let mut review = handlers::decode(request)?;
     system_fields::set_namespace(request.resource(), &request.target.namespace, &mut review)?;

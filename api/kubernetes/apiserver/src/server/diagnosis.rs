@@ -15,7 +15,7 @@ use kelson_wire::kube::{Body, full};
 use super::{ServerState, health};
 use crate::auth::user::MASTERS;
 use crate::request::info::RequestInfo;
-use crate::status::{ApiResult, StatusError, json, response_with};
+use crate::status::{Answer, StatusError, json, response_with};
 use crate::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, VersionComparison};
 use crate::{User, version};
 
@@ -47,7 +47,7 @@ static START: Metric = Metric::gauge("process_start_time_seconds", &[], "Start o
 
 /// # Errors
 /// 404 for a page that does not exist or is switched off, 406 for a form that it does not have.
-pub async fn answer(server: &ServerState, info: &RequestInfo<'_>, parts: &Parts) -> ApiResult<Response<Body>> {
+pub async fn answer(server: &ServerState, info: &RequestInfo<'_>, parts: &Parts) -> Answer {
     let config = &server.cluster.config;
     let features = &server.cluster.config.features;
     if info.path == "/metrics" {
@@ -81,7 +81,7 @@ pub async fn answer(server: &ServerState, info: &RequestInfo<'_>, parts: &Parts)
 ///
 /// # Errors
 /// 403 for others than administrators, because findings quote objects of all namespaces. 400 in the newest version.
-pub async fn check_upgrade(server: &ServerState, user: &User, info: &RequestInfo<'_>) -> ApiResult<Response<Body>> {
+pub async fn check_upgrade(server: &ServerState, user: &User, info: &RequestInfo<'_>) -> Answer {
     if !user.is_in(MASTERS) {
         return Err(StatusError::new(
             StatusCode::FORBIDDEN,

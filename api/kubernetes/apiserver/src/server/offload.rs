@@ -7,9 +7,7 @@ use std::sync::{Arc, Weak};
 use std::task::ready;
 use std::time::Duration;
 
-use http::Response;
 use http_body_util::BodyExt;
-use kelson_wire::kube::Body;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Semaphore, oneshot};
@@ -18,7 +16,7 @@ use tokio_util::sync::PollSemaphore;
 use crate::cache::Scope;
 use crate::request::selector::Selector;
 use crate::request::{ApiRequest, negotiation};
-use crate::status::ApiResult;
+use crate::status::Answer;
 
 /// Size in bytes from which a body or a stored object takes about a millisecond to decode, check and encode.
 pub const LARGE_OBJECT: usize = 32 << 10;
@@ -70,7 +68,7 @@ impl Offload {
     /// Like [`Offload::run`] for a long request, within the share of its user.
     pub async fn respond<F>(&self, user: &str, is_list: bool, work: Pin<&mut F>) -> F::Output
     where
-        F: Future<Output = ApiResult<Response<Body>>>,
+        F: Future<Output = Answer>,
     {
         let share = self.share(user);
         let turn = share.turns.clone().acquire_owned().await;
@@ -186,7 +184,8 @@ mod tests {
     use std::pin::pin;
 
     use futures_util::FutureExt;
-    use kelson_wire::kube::full;
+    use http::Response;
+    use kelson_wire::kube::{Body, full};
 
     use super::*;
 

@@ -20,7 +20,7 @@ use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::route::Route;
 use crate::schema;
-use crate::status::{ApiResult, StatusError, moved, response_with};
+use crate::status::{Answer, StatusError, moved, response_with};
 use crate::{Config, KubernetesVersion};
 
 /// The documents of the built-in resources with default settings, which the gateways of a process share.
@@ -215,7 +215,7 @@ impl OpenApiCache {
         apis: &Arc<Vec<Arc<AggregatedApi>>>,
         info: &RequestInfo<'_>,
         parts: &Parts,
-    ) -> ApiResult<Response<Body>> {
+    ) -> Answer {
         let route = &info.route;
         let documents = self.get(config, catalog, apis);
         let is_protobuf = matches!(route, Route::OpenApiV2) && negotiation::wants(&parts.headers, PROTOBUF);
@@ -239,7 +239,7 @@ impl OpenApiCache {
 const JSON: &str = "application/json";
 
 /// The document of one group version. By its hash, `wanted`, clients may keep it for good.
-fn group(parts: &Parts, documents: &Documents, path: &str, wanted: &str) -> ApiResult<Response<Body>> {
+fn group(parts: &Parts, documents: &Documents, path: &str, wanted: &str) -> Answer {
     let part = documents.groups().get(path).ok_or_else(StatusError::no_such_path)?;
     if !wanted.is_empty() && wanted != part.hash {
         return moved(&format!("/openapi/v3/{path}?hash={}", part.hash));

@@ -1,19 +1,18 @@
 //! `pods/binding`: a scheduler's decision becomes the pod's node.
 
-use http::Response;
 use kelson_generic::config_file::aggregate;
-use kelson_wire::kube::{Body, timestamp};
+use kelson_wire::kube::timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::admission::{self, Attributes};
 use crate::object::{list_at, metadata_text, text_at};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 use crate::{Feature, fast_path, handlers, schema, validate};
 
 /// `POST` to `pods/<name>/binding`, or to `bindings` with the pod's name in the body.
-pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     if !fast_path::binding::bind(request).await? {
         Box::pin(bind_tree(request)).await?;
     }
@@ -81,9 +80,8 @@ fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> Api
     let refused = |why: &str| StatusError::conflict_kind("", "pods/binding", name, why);
     let current_uid = metadata_text(pod, "uid").to_string();
     if !uid.is_empty() && uid != current_uid {
-        return Err(refused(&format!(
-            "Precondition failed: UID in precondition: {uid}, UID in object meta: {current_uid}"
-        )));
+        let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {current_uid}");
+        return Err(refused(&why));
     }
     if pod.pointer("/metadata/deletionTimestamp").is_some() {
         return Err(refused(&format!("pod {name} is being deleted, cannot be assigned to a host")));

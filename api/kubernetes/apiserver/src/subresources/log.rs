@@ -8,10 +8,10 @@ use kelson_wire::kube::{Body, full};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
-use crate::object::text_at;
+use crate::object::{list_at, text_at};
 use crate::outbound::Trust;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError, response_with};
+use crate::status::{Answer, ApiResult, Cause, StatusError, response_with};
 use crate::subresources::connect::messages;
 use crate::subresources::kubelet::kubelet_of;
 
@@ -22,7 +22,7 @@ const MAX_MESSAGE: usize = 64 << 10;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// `GET` of `pods/<name>/log`.
-pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn get(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let pod = request.cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     let container = container(&request.target.name, request.query.get("container"), &pod)?;
@@ -46,23 +46,19 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
     let status = answer.status();
     let body = Limited::new(answer.into_body(), MAX_MESSAGE).collect().await;
     let message = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_string()).unwrap_or_default();
-    Err(match status {
-        StatusCode::BAD_REQUEST => StatusError::bad_request(message),
+    let subject = format!("( pods/log {})", target.name);
+    let (reason, message) = match status {
+        StatusCode::BAD_REQUEST => return Err(StatusError::bad_request(message)),
         StatusCode::NOT_FOUND => {
-            let message =
-                format!("the server could not find the requested resource ( pods/log {}): {message}", target.name);
-            StatusError::new(StatusCode::NOT_FOUND, "NotFound", message)
+            ("NotFound", format!("the server could not find the requested resource {subject}: {message}"))
         }
         StatusCode::UNAUTHORIZED => {
-            let message =
-                format!("the server has asked for the client to provide credentials ( pods/log {})", target.name);
-            StatusError::new(status, "Unauthorized", message)
+            ("Unauthorized", format!("the server has asked for the client to provide credentials {subject}"))
         }
-        StatusCode::FORBIDDEN => {
-            StatusError::new(status, "Forbidden", format!("{message} ( pods/log {})", target.name))
-        }
-        _ => StatusError::internal(format!("kubelet on {node} answered {status}: {message}")),
-    })
+        StatusCode::FORBIDDEN => ("Forbidden", format!("{message} {subject}")),
+        _ => return Err(StatusError::internal(format!("kubelet on {node} answered {status}: {message}"))),
+    };
+    Err(StatusError::new(status, reason, message))
 }
 
 fn text(body: Body) -> Response<Body> {
@@ -70,8 +66,7 @@ fn text(body: Body) -> Response<Body> {
 }
 
 fn names(pod: &Value, list: &str) -> Vec<String> {
-    let containers = pod.pointer(list).and_then(Value::as_array).into_iter().flatten();
-    containers.filter_map(|one| one.get("name").and_then(Value::as_str)).map(String::from).collect()
+    list_at(pod, list).iter().filter_map(|one| one["name"].as_str()).map(String::from).collect()
 }
 
 /// The container asked for, or the one there is.

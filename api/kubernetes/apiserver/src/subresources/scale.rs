@@ -1,7 +1,6 @@
 //! The `scale` subresource: replicas, and nothing else, of whatever has them.
 
-use http::{Method, Response, StatusCode};
-use kelson_wire::kube::Body;
+use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
 use crate::cluster::CurrentObject;
@@ -11,13 +10,13 @@ use crate::object::{metadata_mut, metadata_text};
 use crate::patch::PatchKind;
 use crate::registry::{ObjectType, Resource, Subresource, scale, strategy};
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{Answer, ApiResult, Cause, StatusError};
 
 /// The number that a patch sees in the scale of a custom resource without one, as in kube-apiserver.
 const NO_REPLICAS: i64 = i32::MIN as i64;
 
 /// `GET`, `PUT` or `PATCH` of a scale.
-pub(crate) async fn answer(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn answer(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let resource = target.resource();
     let scale = match request.parts.method {

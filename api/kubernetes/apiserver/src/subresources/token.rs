@@ -2,10 +2,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use http::{Response, StatusCode};
+use http::StatusCode;
 use kelson_schema::features::{self, Gate};
 use kelson_wire::clock;
-use kelson_wire::kube::{Body, GroupVersion, timestamp};
+use kelson_wire::kube::{GroupVersion, timestamp};
 use serde_json::{Value, json};
 
 use crate::admission::{self, Attributes};
@@ -15,7 +15,7 @@ use crate::handlers;
 use crate::object::{metadata_mut, metadata_text};
 use crate::registry::Served;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{Answer, ApiResult, Cause, StatusError};
 
 const GROUP: &str = "authentication.k8s.io";
 const KIND: &str = "TokenRequest";
@@ -29,7 +29,7 @@ const POD_TOKEN_EXPIRATION: i64 = 3607;
 const EXTENDED_EXPIRATION: i64 = 365 * 24 * 3600;
 
 /// `POST` to `serviceaccounts/<name>/token`.
-pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     let cluster = request.cluster;
     let tokens = request.access.authenticator.service_accounts.as_ref().filter(|tokens| tokens.can_sign());
     let tokens = tokens.ok_or_else(StatusError::no_such_path)?;

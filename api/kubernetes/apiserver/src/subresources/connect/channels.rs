@@ -5,19 +5,15 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::SplitStream;
-use http::Response;
-use kelson_wire::kube::Body;
 use kelson_wire::spdy::{Closed, Session, Stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::StreamOptions;
-use super::relay::{Guard, session, upgrade_of};
-use super::websocket::{Offer, Socket, drain, send_all, socket};
-use crate::outbound::Server;
-use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use super::relay::{Guard, KubeletCall, session, upgrade_of};
+use super::websocket::{Socket, drain, send_all, socket};
+use crate::status::{Answer, StatusError};
 
 const STDIN: u8 = 0;
 const STDOUT: u8 = 1;
@@ -87,13 +83,8 @@ impl Protocol {
 ///
 /// # Errors
 /// The client knows no common subprotocol, or too many streams are open.
-pub(super) fn serve(
-    request: &ApiRequest<'_>,
-    kubelet: Server,
-    path: String,
-    offer: &Offer,
-    options: StreamOptions,
-) -> ApiResult<Response<Body>> {
+pub(super) fn serve(call: KubeletCall<'_>, options: StreamOptions) -> Answer {
+    let KubeletCall { request, offer, kubelet, path } = call;
     let name = offer.choose(|name| Protocol::parse(name).is_some())?;
     let protocol = Protocol::parse(name).unwrap_or(Protocol { is_base64: false, has_status: false });
     let upgrade = upgrade_of(request.parts)?;

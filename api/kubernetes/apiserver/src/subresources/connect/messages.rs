@@ -17,11 +17,14 @@ use crate::status::ApiResult;
 const BINARY: &str = "binary.k8s.io";
 const BASE64: &str = "base64.binary.k8s.io";
 
+/// The response that accepts a WebSocket, or the unsent body if the request asks for none.
+type Upgrade = Result<Response<Body>, Body>;
+
 /// Accepts the WebSocket that a request asks for, and sends the body over it. Returns the body if it asks for none.
 ///
 /// # Errors
 /// The handshake is malformed or names no known subprotocol, or too many streams are open.
-pub(crate) fn serve(request: &ApiRequest<'_>, body: Body) -> ApiResult<Result<Response<Body>, Body>> {
+pub(crate) fn serve(request: &ApiRequest<'_>, body: Body) -> ApiResult<Upgrade> {
     let Some(offer) = Offer::of(&request.parts.headers) else { return Ok(Err(body)) };
     let offer = offer?;
     let protocol = offer.choose(|name| [BINARY, BASE64].contains(&name))?;
@@ -40,11 +43,7 @@ pub(crate) fn serve(request: &ApiRequest<'_>, body: Body) -> ApiResult<Result<Re
 ///
 /// # Errors
 /// The handshake is malformed, or too many streams are open.
-pub(crate) fn serve_events(
-    request: &ApiRequest<'_>,
-    events: Body,
-    is_protobuf: bool,
-) -> ApiResult<Result<Response<Body>, Body>> {
+pub(crate) fn serve_events(request: &ApiRequest<'_>, events: Body, is_protobuf: bool) -> ApiResult<Upgrade> {
     let Some(offer) = Offer::of(&request.parts.headers).filter(|_| is_upgrade(&request.parts.headers)) else {
         return Ok(Err(events));
     };

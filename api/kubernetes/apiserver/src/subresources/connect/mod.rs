@@ -9,8 +9,7 @@ mod port_channels;
 mod relay;
 mod websocket;
 
-use http::{Method, Response};
-use kelson_wire::kube::Body;
+use http::Method;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
@@ -20,9 +19,9 @@ use crate::admission;
 use crate::object::text_at;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, StatusError};
 
-pub(crate) use relay::relay;
+pub(crate) use relay::{outgoing, relay};
 pub(crate) use websocket::is_upgrade;
 
 /// Streams that a client asks for.
@@ -48,7 +47,7 @@ impl StreamOptions {
 }
 
 /// `GET` or `POST` of a subresource that opens streams to a container.
-pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) -> ApiResult<Response<Body>> {
+pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) -> Answer {
     // A WebSocket starts with `GET`, for which the permission to read would suffice otherwise.
     if request.parts.method != Method::POST {
         request.require("create", request.target.attributes())?;
@@ -92,11 +91,12 @@ pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) 
         return relay(&request.cluster.outbound, request.parts, headers, &kubelet, &path).await;
     };
     let offer = offer?;
+    let call = relay::KubeletCall { request, offer: &offer, kubelet, path };
     if subresource == Subresource::PortForward {
         return match offer.tunnel() {
-            Some(protocols) => relay::tunnel(request, &kubelet, &path, &offer, protocols).await,
-            None => port_channels::serve(request, &kubelet, &path, &offer, &ports).await,
+            Some(protocols) => relay::tunnel(call, protocols).await,
+            None => port_channels::serve(call, &ports).await,
         };
     }
-    channels::serve(request, kubelet, path, &offer, options)
+    channels::serve(call, options)
 }

@@ -5,17 +5,13 @@
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use http::Response;
-use kelson_wire::kube::Body;
 use kelson_wire::spdy::{Closed, Session, StreamReader, StreamWriter};
 use tokio::sync::mpsc;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::relay::{Guard, session, upgrade_of};
-use super::websocket::{Offer, drain, send_all, socket};
-use crate::outbound::Server;
-use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use super::relay::{Guard, KubeletCall, session, upgrade_of};
+use super::websocket::{drain, send_all, socket};
+use crate::status::{Answer, ApiResult, StatusError};
 
 /// Maximum number of ports of a WebSocket.
 const MAX_PORTS: usize = 64;
@@ -38,18 +34,13 @@ fn parse(ports: &str) -> ApiResult<Vec<u16>> {
 ///
 /// # Errors
 /// The ports or the subprotocol are not valid, or the kubelet refuses.
-pub(super) async fn serve(
-    request: &ApiRequest<'_>,
-    kubelet: &Server,
-    path: &str,
-    offer: &Offer,
-    ports: &str,
-) -> ApiResult<Response<Body>> {
+pub(super) async fn serve(call: KubeletCall<'_>, ports: &str) -> Answer {
+    let KubeletCall { request, offer, kubelet, path } = call;
     let name = offer.choose(|name| matches!(name, "channel.k8s.io" | "v4.channel.k8s.io"))?;
     let ports = parse(ports)?;
     let upgrade = upgrade_of(request.parts)?;
     let guard = Guard::new(&request.cluster.outbound, request.parts)?;
-    let session = session(&request.cluster.outbound, kubelet, path, KUBELET_PROTOCOL).await?;
+    let session = session(&request.cluster.outbound, &kubelet, &path, KUBELET_PROTOCOL).await?;
     guard.spawn(async move {
         let Some(client) = socket(upgrade).await else { return };
         let (mut sink, mut messages) = client.split();

@@ -24,7 +24,7 @@ use super::websocket::{Offer, Socket, close, drain, socket};
 use crate::outbound::{Outbound, Server};
 use crate::request::ApiRequest;
 use crate::server::recovery;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 
 /// Header with the protocols inside of SPDY.
 const STREAM_PROTOCOL: HeaderName = HeaderName::from_static("x-stream-protocol-version");
@@ -36,6 +36,14 @@ const BUFFER: usize = 32 << 10;
 const MAX_MESSAGE: usize = 64 << 10;
 /// Headers that concern one connection only, or that another server must not see.
 const NOT_FORWARDED: [HeaderName; 2] = [HOST, AUTHORIZATION];
+
+/// A client's WebSocket handshake, and the path of a kubelet that it is for.
+pub(super) struct KubeletCall<'a> {
+    pub request: &'a ApiRequest<'a>,
+    pub offer: &'a Offer,
+    pub kubelet: Server,
+    pub path: String,
+}
 
 /// What a stream between client and server holds while it is open.
 pub(super) struct Guard {
@@ -84,6 +92,15 @@ pub(super) fn upgrade_of(parts: &Parts) -> ApiResult<OnUpgrade> {
     upgrade.ok_or_else(|| StatusError::bad_request("this connection cannot be upgraded"))
 }
 
+/// A request to another server.
+pub(crate) fn outgoing(method: &Method, path: &str, headers: HeaderMap, body: Bytes) -> ApiResult<Request<Body>> {
+    let mut request = Request::new(full(body));
+    *request.method_mut() = method.clone();
+    *request.uri_mut() = path.parse().map_err(StatusError::internal)?;
+    *request.headers_mut() = headers;
+    Ok(request)
+}
+
 /// Passes a request for another protocol on with these headers, and then the bytes in both directions.
 ///
 /// # Errors
@@ -94,16 +111,13 @@ pub(crate) async fn relay(
     mut headers: HeaderMap,
     server: &Server,
     path: &str,
-) -> ApiResult<Response<Body>> {
+) -> Answer {
     let upgrade = upgrade_of(parts)?;
     let guard = Guard::new(outbound, parts)?;
-    let mut forwarded = Request::new(full(""));
-    *forwarded.method_mut() = parts.method.clone();
-    *forwarded.uri_mut() = path.parse().map_err(StatusError::internal)?;
     for name in &NOT_FORWARDED {
         headers.remove(name);
     }
-    *forwarded.headers_mut() = headers;
+    let forwarded = outgoing(&parts.method, path, headers, Bytes::new())?;
     let response = outbound.send(server, forwarded, UPGRADE_TIMEOUT).await;
     let mut response =
         response.map_err(|error| StatusError::internal(format!("error dialing backend: {}", error.cause())))?;
@@ -122,15 +136,13 @@ pub(crate) async fn relay(
 
 /// Asks a kubelet for SPDY. Returns the connection and the chosen inner protocol.
 async fn dial(outbound: &Outbound, kubelet: &Server, path: &str, protocols: &[&str]) -> ApiResult<(Upgraded, String)> {
-    let mut request = Request::new(full(""));
-    *request.method_mut() = Method::POST;
-    *request.uri_mut() = path.parse().map_err(StatusError::internal)?;
-    let headers = request.headers_mut();
+    let mut headers = HeaderMap::new();
     headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     headers.insert(UPGRADE, HeaderValue::from_static(spdy::PROTOCOL));
     for protocol in protocols {
         headers.append(STREAM_PROTOCOL, HeaderValue::from_str(protocol).map_err(StatusError::internal)?);
     }
+    let request = outgoing(&Method::POST, path, headers, Bytes::new())?;
     let response = outbound.send(kubelet, request, UPGRADE_TIMEOUT).await;
     let mut response = response.map_err(|error| StatusError::internal(format!("error sending request: {error}")))?;
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
@@ -161,16 +173,11 @@ pub(super) async fn session(outbound: &Outbound, kubelet: &Server, path: &str, p
 ///
 /// # Errors
 /// The kubelet cannot be reached or refuses.
-pub(super) async fn tunnel(
-    request: &ApiRequest<'_>,
-    kubelet: &Server,
-    path: &str,
-    offer: &Offer,
-    protocols: Vec<&str>,
-) -> ApiResult<Response<Body>> {
+pub(super) async fn tunnel(call: KubeletCall<'_>, protocols: Vec<&str>) -> Answer {
+    let KubeletCall { request, offer, kubelet, path } = call;
     let upgrade = upgrade_of(request.parts)?;
     let guard = Guard::new(&request.cluster.outbound, request.parts)?;
-    let (upstream, chosen) = dial(&request.cluster.outbound, kubelet, path, &protocols).await?;
+    let (upstream, chosen) = dial(&request.cluster.outbound, &kubelet, &path, &protocols).await?;
     let chosen = if chosen.is_empty() { protocols[0].to_string() } else { chosen };
     guard.spawn(async move {
         if let Some(client) = socket(upgrade).await {

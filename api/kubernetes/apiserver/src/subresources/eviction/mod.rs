@@ -2,8 +2,8 @@
 
 mod budget;
 
-use http::{Response, StatusCode};
-use kelson_wire::kube::{Body, timestamp};
+use http::StatusCode;
+use kelson_wire::kube::timestamp;
 use kelson_wire::store::Written;
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ use crate::cluster::{CurrentObject, system_fields};
 use crate::handlers::{self, delete_object};
 use crate::object::metadata_text;
 use crate::request::{ApiRequest, DeleteOptions, Preconditions};
-use crate::status::{ApiResult, Cause, StatusError};
+use crate::status::{Answer, ApiResult, Cause, StatusError};
 use budget::Clearance;
 
 /// Attempts against others that write the same pod.
@@ -28,7 +28,7 @@ struct Eviction<'a> {
 }
 
 /// `POST` to `pods/<name>/eviction`.
-pub(crate) async fn create(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     let mut body = handlers::decode_exchanged(request)?;
     system_fields::clear(request.resource(), &request.target.namespace, &mut body)?;
     let is_dry_request = request.query.dry_run()?;

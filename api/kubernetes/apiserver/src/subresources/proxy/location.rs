@@ -66,8 +66,8 @@ async fn pod(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Server>
     let cluster = request.cluster;
     let target = &request.target;
     let pod = cluster.load(target.resource(), &target.namespace, wanted.name).await?.value;
-    let containers = pod.pointer("/spec/containers").and_then(Value::as_array);
-    let declared = containers.into_iter().flatten().find_map(|container| container.pointer("/ports/0/containerPort"));
+    let containers = list_at(&pod, "/spec/containers");
+    let declared = containers.iter().find_map(|container| container.pointer("/ports/0/containerPort"));
     let port = match wanted.port {
         "" => {
             let usual = if wanted.is_https { 443 } else { 80 };
@@ -88,20 +88,19 @@ async fn service(request: &ApiRequest<'_>, wanted: &Wanted<'_>) -> ApiResult<Ser
     let cluster = request.cluster;
     let target = &request.target;
     let service = cluster.load(target.resource(), &target.namespace, wanted.name).await?.value;
-    let unavailable =
-        |message: String| StatusError::new(http::StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message);
     let number = wanted.port.parse::<u16>().ok();
     let port = list_at(&service, "/spec/ports").iter().find(|port| match number {
         Some(number) => port["port"] == number,
         None => port["name"].as_str().unwrap_or("") == wanted.port,
     });
     let Some(port) = port.and_then(|port| port["port"].as_u64()).and_then(|port| u16::try_from(port).ok()) else {
-        return Err(unavailable(match number {
+        return Err(StatusError::unavailable(match number {
             Some(number) => format!("no service port {number} found for service {:?}", wanted.name),
             None => format!("no endpoints available for service {:?}", wanted.name),
         }));
     };
-    let address = cluster.outbound.services.resolve_pod(&target.namespace, wanted.name, port).map_err(unavailable)?;
+    let address = cluster.outbound.services.resolve_pod(&target.namespace, wanted.name, port);
+    let address = address.map_err(StatusError::unavailable)?;
     if let Address::Host(host, _) = &address {
         check_address(host)?;
     }

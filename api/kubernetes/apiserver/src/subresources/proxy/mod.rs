@@ -9,17 +9,18 @@ use http::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue,
     LOCATION, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
 };
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Response};
 use http_body_util::{BodyExt, Limited};
-use kelson_wire::kube::{Body, full};
+use kelson_wire::kube::full;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-use super::connect::{is_upgrade, relay};
+use super::connect::{is_upgrade, outgoing, relay};
 use crate::admission;
+use crate::outbound::CallError;
 use crate::request::ApiRequest;
 use crate::request::path::clean;
 use crate::request::route::Target;
-use crate::status::{ApiResult, StatusError, moved};
+use crate::status::{Answer, StatusError, moved};
 use links::Links;
 
 /// Maximum duration until the server begins its response.
@@ -63,7 +64,7 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 }
 
 /// Any method of `…/<name>/proxy/<path>`.
-pub(crate) async fn proxy(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
+pub(crate) async fn proxy(request: &ApiRequest<'_>) -> Answer {
     let uri = &request.parts.uri;
     let prefix = &prefix(&request.target);
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
@@ -81,15 +82,11 @@ pub(crate) async fn proxy(request: &ApiRequest<'_>) -> ApiResult<Response<Body>>
         let headers = request.parts.headers.clone();
         return relay(&request.cluster.outbound, request.parts, headers, &server, &target).await;
     }
-    let mut forwarded = Request::new(full(request.body.clone()));
-    *forwarded.method_mut() = request.parts.method.clone();
-    *forwarded.uri_mut() = target.parse().map_err(StatusError::internal)?;
-    *forwarded.headers_mut() = forwarded_headers(&request.parts.headers, uri.path());
+    let headers = forwarded_headers(&request.parts.headers, uri.path());
+    let forwarded = outgoing(&request.parts.method, &target, headers, request.body.clone())?;
     let response = request.cluster.outbound.send(&server, forwarded, RESPONSE_TIMEOUT).await;
-    let response = response.map_err(|error| {
-        let message = format!("error trying to reach service: {}", error.cause());
-        StatusError::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailable", message)
-    })?;
+    let unreachable = |error: CallError| format!("error trying to reach service: {}", error.cause());
+    let response = response.map_err(unreachable).map_err(StatusError::unavailable)?;
     let host = request.parts.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or("");
     let links = Links { prefix, server: &server.authority(), host };
     let (mut parts, body) = response.into_parts();
@@ -121,9 +118,8 @@ fn forwarded_headers(headers: &HeaderMap, path: &str) -> HeaderMap {
     let is_dropped = |name: &HeaderName| {
         HOP_BY_HOP.contains(name) || [HOST, AUTHORIZATION, ACCEPT_ENCODING, CONTENT_LENGTH].contains(name)
     };
-    let kept = headers.iter().filter(|(name, _)| !is_dropped(name));
-    let mut forwarded: HeaderMap = HeaderMap::new();
-    for (name, value) in kept {
+    let mut forwarded = HeaderMap::new();
+    for (name, value) in headers.iter().filter(|(name, _)| !is_dropped(name)) {
         forwarded.append(name, value.clone());
     }
     if let Ok(path) = HeaderValue::from_str(path) {

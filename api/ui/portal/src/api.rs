@@ -53,6 +53,9 @@ impl From<ApiError> for Refusal {
     }
 }
 
+/// A response of any status, or why there is none.
+type Outcome = Result<http::Response<Body>, ApiError>;
+
 /// The API server as one user.
 #[derive(Clone)]
 pub struct Api(pub Arc<dyn Transport>);
@@ -104,14 +107,7 @@ impl Api {
         Err(Refusal { causes, ..failure(status.as_u16(), &bytes).into() })
     }
 
-    async fn call(
-        &self,
-        method: Method,
-        path: &str,
-        accept: &str,
-        media_type: &str,
-        body: Bytes,
-    ) -> Result<http::Response<Body>, ApiError> {
+    async fn call(&self, method: Method, path: &str, accept: &str, media_type: &str, body: Bytes) -> Outcome {
         let mut request = http::Request::builder()
             .method(method)
             .uri(path)

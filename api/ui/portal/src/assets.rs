@@ -5,10 +5,10 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
-use kelson_wire::kube::{Body, full};
+use kelson_wire::kube::Body;
 use maud::{Markup, PreEscaped, html};
 
-use crate::response::text;
+use crate::response::{text, typed};
 
 const JAVASCRIPT: &str = "text/javascript; charset=utf-8";
 
@@ -58,8 +58,8 @@ impl Assets {
         let is_current = query.and_then(|query| query.strip_prefix("v=")) == Some(&self.version);
         let cache =
             if is_current && self.folder.is_none() { "public, max-age=31536000, immutable" } else { "no-cache" };
-        let mut response = Response::new(full(on_disk.map_or(Bytes::from_static(content.as_bytes()), Bytes::from)));
-        response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+        let content = on_disk.map_or(Bytes::from_static(content.as_bytes()), Bytes::from);
+        let mut response = typed(StatusCode::OK, media_type, content);
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static(cache));
         response
     }

@@ -137,10 +137,9 @@ impl Portal {
     }
 
     async fn accept(self, stream: TcpStream, address: SocketAddr) {
-        let origin = Origin { port: address.port(), is_tls: self.tls.is_some() };
         let tls = self.tls.clone();
         let limits = self.limits;
-        let service = move |request| self.respond(origin, request);
+        let service = move |request| self.respond(address.port(), request);
 
         let Some(tls) = tls else { return limits.serve_http1(stream, service, CancellationToken::new()).await };
         match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
@@ -151,23 +150,17 @@ impl Portal {
 
     /// Boxed, so that only this crate compiles the pages.
     #[inline(never)]
-    fn respond(&self, origin: Origin, request: http::Request<Body>) -> ResponseFuture {
-        Box::pin(respond(self.clone(), origin, request))
+    fn respond(&self, port: u16, request: http::Request<Body>) -> ResponseFuture {
+        Box::pin(respond(self.clone(), port, request))
     }
 }
 
-/// How browsers reach the portal.
-#[derive(Clone, Copy)]
-struct Origin {
-    port: u16,
-    is_tls: bool,
-}
-
-async fn respond(portal: Portal, origin: Origin, request: http::Request<Body>) -> Response<Body> {
+async fn respond(portal: Portal, port: u16, request: http::Request<Body>) -> Response<Body> {
+    let is_tls = portal.tls.is_some();
     let visit = Visit {
         // Cookies do not know ports: two portals on one machine must not sign each other out.
-        cookie_name: format!("{}kelson-{}", if origin.is_tls { "__Host-" } else { "" }, origin.port),
-        is_tls: origin.is_tls,
+        cookie_name: format!("{}kelson-{port}", if is_tls { "__Host-" } else { "" }),
+        is_tls,
         theme: match cookie(request.headers(), "theme") {
             Some("light") => "light",
             Some("dark") => "dark",
@@ -274,7 +267,7 @@ impl Visit {
         let Some((group, name)) = names else {
             let request = RegionRequest { call, account };
             let result = region::route(&request).await;
-            return self.respond(result, &request.account.name, url, &region::frame(&request));
+            return self.respond(result, url, &region::frame(&request));
         };
         match account.cluster(&group, &name).boxed().await {
             Ok(cluster) => {
@@ -285,7 +278,7 @@ impl Visit {
             }
             Err(failure) => {
                 let request = RegionRequest { call, account };
-                self.respond(Err(failure), &request.account.name, url, &region::frame(&request))
+                self.respond(Err(failure), url, &region::frame(&request))
             }
         }
     }
@@ -298,17 +291,14 @@ impl Visit {
         let result = pages::route(&request).await;
         let has_frame = !self.is_fragment && matches!(result, Ok(Reply::Page(_)) | Err(_));
         let hidden = if has_frame { pages::navigation::hidden(&request).boxed().await } else { Vec::new() };
-        self.respond(result, &account.name, url, &pages::navigation::frame(&request, &hidden))
+        self.respond(result, url, &pages::navigation::frame(&request, &hidden))
     }
 
-    fn respond(&self, result: Result<Reply, Failure>, user: &str, url: &str, frame: &Frame) -> Response<Body> {
-        match result {
-            Ok(reply) => self.reply(frame, reply),
-            Err(failure) => self.failed(user, failure, url, Some(frame)),
-        }
-    }
-
-    fn reply(&self, frame: &Frame, reply: Reply) -> Response<Body> {
+    fn respond(&self, result: Result<Reply, Failure>, url: &str, frame: &Frame) -> Response<Body> {
+        let reply = match result {
+            Ok(reply) => reply,
+            Err(failure) => return self.failed(frame.user, failure, url, Some(frame)),
+        };
         match reply {
             Reply::Page(page) if self.is_fragment => html(StatusCode::OK, pages::layout::fragment(&page)),
             Reply::Page(page) => html(StatusCode::OK, pages::layout::page(frame, &page, self.theme)),
@@ -372,19 +362,15 @@ impl Visit {
 
     async fn sign_in(&self, form: &Query) -> Response<Body> {
         let next = form.get("next");
+        let tables = &self.shared.tables;
         let signed_in = match &self.shared.config.region {
-            Some(region) => region::sign_in(region, form.get("user"), form.get("secret"), &self.shared.tables)
-                .boxed()
-                .await
-                .map(User::Region),
-            None => {
-                sign_in(&self.shared.config.api, form.get("credentials"), &self.shared.tables).await.map(|account| {
-                    if let Some(reader) = self.shared.binding_reader.get() {
-                        account.namespaces.binding_reader.get_or_init(|| reader.clone());
-                    }
-                    User::Cluster(account)
-                })
-            }
+            Some(region) => region::sign_in(region, form, tables).boxed().await.map(User::Region),
+            None => sign_in(&self.shared.config.api, form.get("credentials"), tables).await.map(|account| {
+                if let Some(reader) = self.shared.binding_reader.get() {
+                    account.namespaces.binding_reader.get_or_init(|| reader.clone());
+                }
+                User::Cluster(account)
+            }),
         };
         match signed_in {
             Ok(user) => self.go(next, Some(&self.shared.sessions.begin(user))),

@@ -26,8 +26,9 @@ const APPLY_PATCH: &str = "application/apply-patch+yaml";
 const DISCOVERY_TRIES: usize = 150;
 const DISCOVERY_PAUSE: Duration = Duration::from_millis(200);
 
-/// What the form has besides the text.
-struct Options<'a> {
+/// A request, and what its form has besides the text.
+struct Form<'a> {
+    request: &'a Request,
     /// For objects that name none.
     namespace: &'a str,
     is_forced: bool,
@@ -57,37 +58,38 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     if request.method != Method::POST {
         let resource = request.resources.by_id(request.query.get("template"));
         let namespace = request.searched().into_iter().next().unwrap_or_else(|| "default".into());
-        let options = Options { namespace: &namespace, is_forced: false, is_dry_run: true };
+        let form = Form { request, namespace: &namespace, is_forced: false, is_dry_run: true };
         let text = resource.map(templates::of).unwrap_or_default();
-        return Ok(frame(html! { (examples(request)) (form(request, &text, &options, &[])) }));
+        return Ok(frame(html! { (examples(request)) (edit(&form, &text, &[])) }));
     }
 
     let sent = &request.form;
     let yaml = editor::sent(request, "text");
     let namespace = Some(sent.get("namespace").trim()).filter(|name| !name.is_empty()).unwrap_or("default");
-    let options = Options { namespace, is_forced: sent.get("force") == "1", is_dry_run: sent.get("reviewed") != "1" };
+    let is_dry_run = sent.get("reviewed") != "1";
+    let form = Form { request, namespace, is_forced: sent.get("force") == "1", is_dry_run };
     let manifests = match manifest::parse_all(&yaml) {
         Ok(manifests) => manifests,
-        Err(problem) => return Ok(frame(form(request, &yaml, &options, &[problem]))),
+        Err(problem) => return Ok(frame(edit(&form, &yaml, &[problem]))),
     };
 
     let mut changes = Vec::new();
     let mut problems = Vec::new();
     for (at, manifest) in manifests.iter().enumerate() {
-        match change(request, manifest, &manifests[..at], &options).await {
+        match change(&form, manifest, &manifests[..at]).await {
             Ok(change) => changes.push(change),
             Err(found) => problems.extend(found),
         }
         // Later objects may need the one that failed.
-        if !options.is_dry_run && !problems.is_empty() {
+        if !form.is_dry_run && !problems.is_empty() {
             break;
         }
     }
 
-    let again = form(request, &yaml, &options, &problems);
-    Ok(match (options.is_dry_run, &changes[..]) {
+    let again = edit(&form, &yaml, &problems);
+    Ok(match (form.is_dry_run, &changes[..]) {
         (true, _) if problems.is_empty() => {
-            frame(html! { (review(request, &yaml, &options, &changes)) details { summary { "Edit further" } (again) } })
+            frame(html! { (review(&form, &yaml, &changes)) details { summary { "Edit further" } (again) } })
         }
         (true, _) | (false, []) => frame(again),
         (false, [only]) if problems.is_empty() => Reply::Redirect(only.url.clone()),
@@ -100,26 +102,22 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
 }
 
 /// Applies one object, or tries it out. `earlier` are the objects above it in the text.
-async fn change(
-    request: &Request,
-    manifest: &Manifest,
-    earlier: &[Manifest],
-    options: &Options<'_>,
-) -> Result<Change, Vec<Problem>> {
+async fn change(form: &Form<'_>, manifest: &Manifest, earlier: &[Manifest]) -> Result<Change, Vec<Problem>> {
+    let Form { request, is_dry_run, .. } = *form;
     let api = &request.account.api;
     let mut object = manifest.object.clone();
     let kind = manifest.object.kind();
     let name = manifest.object.metadata().name();
     let namespace =
-        Some(manifest.object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or(options.namespace);
+        Some(manifest.object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or(form.namespace);
     let mut change = Change { kind: kind.into(), namespace: namespace.into(), name: name.into(), ..Change::default() };
 
     let is_defined_here =
         earlier.iter().any(|one| one.object.cast::<CustomResourceDefinition>().spec().names().kind() == kind);
-    let tries = if is_defined_here && !options.is_dry_run { DISCOVERY_TRIES } else { 1 };
+    let tries = if is_defined_here && !is_dry_run { DISCOVERY_TRIES } else { 1 };
     let preferred = match find(request, &manifest.object, tries).await {
         Ok(Some(resource)) => resource,
-        Ok(None) if is_defined_here && options.is_dry_run => return Ok(change),
+        Ok(None) if is_defined_here && is_dry_run => return Ok(change),
         Ok(None) => {
             let version = manifest.object.api_version();
             return Err(vec![manifest.problem("kind", &format!("The cluster has no kind {kind} in {version}."))]);
@@ -146,13 +144,13 @@ async fn change(
     let is_missing = |refusal: &Refusal, needed: &Manifest| {
         refusal.failure_cause() == Some(FailureCause::NotFound(needed.object.metadata().name()))
     };
-    match write(request, &resource, &change, object.json(), options).await.map(AnyObject::from) {
+    match write(form, &resource, &change, object.json()).await.map(AnyObject::from) {
         Ok(after) => {
             change.name = after.metadata().name().into();
             change.url = preferred.object_url(namespace, &change.name);
             change.after = Some(after);
         }
-        Err(refusal) if options.is_dry_run && earlier.iter().any(|needed| is_missing(&refusal, needed)) => {}
+        Err(refusal) if is_dry_run && earlier.iter().any(|needed| is_missing(&refusal, needed)) => {}
         Err(refusal) if refusal.failure_cause() == Some(FailureCause::ResourceNotServed) => {
             let message =
                 format!("The cluster does not serve {kind} in this version. It prefers {}.", preferred.version);
@@ -180,19 +178,13 @@ async fn find(request: &Request, object: &AnyObject, tries: usize) -> Result<Opt
     Ok(found)
 }
 
-async fn write(
-    request: &Request,
-    resource: &Resource,
-    change: &Change,
-    object: &Value,
-    options: &Options<'_>,
-) -> Result<Value, Refusal> {
-    let api = &request.account.api;
-    let mode = if options.is_dry_run { "&dryRun=All" } else { "" };
+async fn write(form: &Form<'_>, resource: &Resource, change: &Change, object: &Value) -> Result<Value, Refusal> {
+    let api = &form.request.account.api;
+    let mode = if form.is_dry_run { "&dryRun=All" } else { "" };
     let query = format!("fieldManager=kelson-portal&fieldValidation=Strict{mode}");
     // The dry run of a new object is a create, which reports all unknown fields at once.
-    if change.before.is_some() || !(options.is_dry_run || change.name.is_empty()) {
-        let path = format!("{}?{query}&force={}", resource.object(&change.namespace, &change.name), options.is_forced);
+    if change.before.is_some() || !(form.is_dry_run || change.name.is_empty()) {
+        let path = format!("{}?{query}&force={}", resource.object(&change.namespace, &change.name), form.is_forced);
         match api.write(Method::PATCH, &path, APPLY_PATCH, object).await {
             // The user may have the right to create, but not to patch.
             Err(refusal) if refusal.code == 403 && change.before.is_none() => {}
@@ -221,16 +213,16 @@ fn examples(request: &Request) -> Markup {
     } } }
 }
 
-fn form(request: &Request, yaml: &str, options: &Options, problems: &[Problem]) -> Markup {
+fn edit(form: &Form, yaml: &str, problems: &[Problem]) -> Markup {
     let has_conflict = problems.iter().any(|problem| problem.is_conflict);
     html! {
-        form.editor action=(request.at("/apply")) method="post" {
-            (editor::field(request, yaml, problems))
+        form.editor action=(form.request.at("/apply")) method="post" {
+            (editor::field(form.request, yaml, problems))
             div.tools {
                 button.primary type="submit" { "Review" }
-                label { "Default namespace " input name="namespace" value=(options.namespace) autocomplete="off" spellcheck="false"; }
-                @if has_conflict || options.is_forced {
-                    label { input type="checkbox" name="force" value="1" checked[options.is_forced]; " Take over fields that others manage" }
+                label { "Default namespace " input name="namespace" value=(form.namespace) autocomplete="off" spellcheck="false"; }
+                @if has_conflict || form.is_forced {
+                    label { input type="checkbox" name="force" value="1" checked[form.is_forced]; " Take over fields that others manage" }
                 }
                 span.grow {}
                 (editor::keys())
@@ -239,7 +231,7 @@ fn form(request: &Request, yaml: &str, options: &Options, problems: &[Problem]) 
     }
 }
 
-fn review(request: &Request, yaml: &str, options: &Options, changes: &[Change]) -> Markup {
+fn review(form: &Form, yaml: &str, changes: &[Change]) -> Markup {
     html! {
         section.review aria-labelledby="review" {
             h2 #review { "Apply " (count(changes.len(), "object")) "?" }
@@ -255,13 +247,13 @@ fn review(request: &Request, yaml: &str, options: &Options, changes: &[Change]) 
                         pre tabindex="0" { (manifest::print(&editable(&without_secrets(after, None)))) } }
                 }
             } }
-            form.buttons action=(request.at("/apply")) method="post" {
+            form.buttons action=(form.request.at("/apply")) method="post" {
                 input type="hidden" name="reviewed" value="1";
-                input type="hidden" name="namespace" value=(options.namespace);
-                @if options.is_forced { input type="hidden" name="force" value="1"; }
+                input type="hidden" name="namespace" value=(form.namespace);
+                @if form.is_forced { input type="hidden" name="force" value="1"; }
                 input type="hidden" name="text" value=(yaml);
                 button.primary type="submit" { "Apply" }
-                a.button href=(request.at("/")) { "Cancel" }
+                a.button href=(form.request.at("/")) { "Cancel" }
             }
         }
     }

@@ -153,19 +153,16 @@ async fn review(
 /// Changes the objects, and returns those that could not be changed with the reason.
 async fn run(request: &Request, resource: &Resource, action: &str, keys: &[&str]) -> Vec<(String, String)> {
     let uids: Vec<&str> = request.form.all("uid").collect();
-    let objects = keys.iter().enumerate().map(|(at, key)| {
-        let uid = uids.get(at).copied().unwrap_or_default();
-        ((*key).to_string(), uid.to_string())
-    });
-    let objects: Vec<(String, String)> = objects.collect();
     // Collected first: a stream of borrowing closures is not `Send`.
-    let changes: Vec<_> = objects
-        .into_iter()
-        .map(|(key, uid)| async move {
-            let failed = change(request, resource, action, &key, &uid).await.err()?;
-            Some((key, failed.to_string()))
-        })
-        .collect();
+    let mut changes = Vec::new();
+    for (at, &key) in keys.iter().enumerate() {
+        let uid = uids.get(at).copied().unwrap_or_default();
+        changes.push(async move {
+            let failed = change(request, resource, action, key, uid).await.err()?;
+            Some((key.to_string(), failed.to_string()))
+        });
+    }
+
     let failed: Vec<Option<(String, String)>> = stream::iter(changes).buffered(PARALLEL).collect().await;
     failed.into_iter().flatten().collect()
 }

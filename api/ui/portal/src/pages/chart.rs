@@ -23,6 +23,9 @@ pub struct Series {
     pub points: Vec<(i64, f64)>,
 }
 
+/// The points of each line, by its name.
+type Lines = BTreeMap<String, Vec<(i64, f64)>>;
+
 /// Finds series in an answer: a time with numbers, named by the texts beside them, or arrays as `make-series` returns
 /// them. `None` if there is nothing to draw.
 pub fn read(answer: &LogTable) -> Option<Vec<Series>> {
@@ -33,7 +36,7 @@ pub fn read(answer: &LogTable) -> Option<Vec<Series>> {
     let times = of_kind(&["datetime"]);
     let numbers = of_kind(&["int", "long", "real", "decimal"]);
     let texts = of_kind(&["string"]);
-    let mut lines: BTreeMap<String, Vec<(i64, f64)>> = BTreeMap::new();
+    let mut lines = Lines::new();
     let name = |row: &[Value], number: usize, numbers: usize| {
         let mut parts: Vec<String> = texts.iter().map(|at| plain(&row[*at])).collect();
         if numbers > 1 || parts.is_empty() {
@@ -65,12 +68,7 @@ pub fn read(answer: &LogTable) -> Option<Vec<Series>> {
     series.iter().any(|series| series.points.len() > 1).then_some(series)
 }
 
-fn read_arrays(
-    answer: &LogTable,
-    columns: &[usize],
-    name: impl Fn(&[Value], usize, usize) -> String,
-    lines: &mut BTreeMap<String, Vec<(i64, f64)>>,
-) {
+fn read_arrays(answer: &LogTable, columns: &[usize], name: impl Fn(&[Value], usize, usize) -> String, all: &mut Lines) {
     let array = |value: &Value| -> Option<Vec<Value>> {
         match value {
             Value::String(text) => serde_json::from_str(text).ok(),
@@ -87,7 +85,7 @@ fn read_arrays(
         let Some((axis, times)) = times else { continue };
         for (at, values) in arrays.iter().filter(|(at, _)| *at != axis) {
             let points = times.iter().zip(values).filter_map(|(time, value)| Some((*time, value.as_f64()?)));
-            lines.entry(name(row, *at, arrays.len() - 1)).or_default().extend(points);
+            all.entry(name(row, *at, arrays.len() - 1)).or_default().extend(points);
         }
     }
 }

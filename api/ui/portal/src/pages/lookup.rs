@@ -17,25 +17,21 @@ pub struct Found<T> {
     pub gap: Option<String>,
 }
 
-/// Lists a resource in a namespace, or in all if it is empty. `query` has selectors, escaped.
-pub async fn list<T: From<Value>>(
-    request: &Request,
-    group: &str,
-    plural: &str,
-    namespace: &str,
-    query: &str,
-) -> Found<T> {
-    let Some(resource) = request.resources.find(group, plural) else {
-        return Found { objects: Vec::new(), gap: Some(format!("The API server does not serve {plural}.")) };
-    };
-    let path = format!("{}?limit={MAX_OBJECTS}&{query}", resource.collection(namespace));
-    match request.account.api.get::<AnyList>(&path).await {
-        Ok(mut list) => {
-            let gap = cut_off(&list, &title(resource));
-            let objects = list.items_mut().iter_mut().map(|item| T::from(item.json_mut().take())).collect();
-            Found { objects, gap }
+impl Request {
+    /// Lists a resource in a namespace, or in all if it is empty. `query` has selectors, escaped.
+    pub async fn list<T: From<Value>>(&self, group: &str, plural: &str, namespace: &str, query: &str) -> Found<T> {
+        let Some(resource) = self.resources.find(group, plural) else {
+            return Found { objects: Vec::new(), gap: Some(format!("The API server does not serve {plural}.")) };
+        };
+        let path = format!("{}?limit={MAX_OBJECTS}&{query}", resource.collection(namespace));
+        match self.account.api.get::<AnyList>(&path).await {
+            Ok(mut list) => {
+                let gap = cut_off(&list, &title(resource));
+                let objects = list.items_mut().iter_mut().map(|item| T::from(item.json_mut().take())).collect();
+                Found { objects, gap }
+            }
+            Err(error) => Found { objects: Vec::new(), gap: Some(TableError::from(&error).gap(&title(resource))) },
         }
-        Err(error) => Found { objects: Vec::new(), gap: Some(TableError::from(&error).gap(&title(resource))) },
     }
 }
 

@@ -29,6 +29,7 @@ use http::Method;
 use crate::api::Api;
 use crate::reply::{Failure, Reply};
 use crate::request::Request;
+use crate::resource::namespace_of;
 
 /// Finds the page of an address.
 pub async fn route(request: &Request) -> Result<Reply, Failure> {
@@ -37,6 +38,7 @@ pub async fn route(request: &Request) -> Result<Reply, Failure> {
     if request.method == Method::POST && !matches!(path.first(), Some(&("object" | "bulk" | "apply"))) {
         return Err(missing());
     }
+    let find = |group, version, plural| request.resources.at(group, version, plural).ok_or_else(missing);
     match path[..] {
         [] => home::page(request).boxed().await,
         ["apply"] => apply::page(request).boxed().await,
@@ -50,17 +52,10 @@ pub async fn route(request: &Request) -> Result<Reply, Failure> {
         }
         ["store"] => store::page(request).await,
         ["search"] => search::page(request).await,
-        ["list", group, version, plural] => {
-            let resource = request.resources.at(group, version, plural).ok_or_else(missing)?;
-            list::page(request, resource).boxed().await
-        }
-        ["bulk", group, version, plural] => {
-            let resource = request.resources.at(group, version, plural).ok_or_else(missing)?;
-            bulk::page(request, resource).boxed().await
-        }
+        ["list", group, version, plural] => list::page(request, find(group, version, plural)?).boxed().await,
+        ["bulk", group, version, plural] => bulk::page(request, find(group, version, plural)?).boxed().await,
         ["object", group, version, plural, namespace, name] => {
-            let resource = request.resources.at(group, version, plural).ok_or_else(missing)?;
-            object::page(request, resource, crate::resource::namespace_of(namespace), name).boxed().await
+            object::page(request, find(group, version, plural)?, namespace_of(namespace), name).boxed().await
         }
         _ => Err(missing()),
     }

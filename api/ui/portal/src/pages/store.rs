@@ -90,6 +90,11 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
 }
 
 impl Entry {
+    fn of(object: &Object) -> Entry {
+        let path = String::from_utf8_lossy(&object.key).into_owned();
+        Entry { path, keys: None, bytes: object.value.len(), revision: object.mod_revision }
+    }
+
     fn url(&self) -> String {
         Query::default().with(if self.keys.is_some() { "prefix" } else { "key" }, &self.path).to_url("/store")
     }
@@ -157,13 +162,6 @@ async fn entries(store: &dyn Store, prefix: &str) -> Result<(Vec<Entry>, bool), 
         entries.push(Entry { path, keys: Some(keys), bytes: 0, revision: 0 });
     }
     Ok((entries, true))
-}
-
-impl Entry {
-    fn of(object: &Object) -> Entry {
-        let path = String::from_utf8_lossy(&object.key).into_owned();
-        Entry { path, keys: None, bytes: object.value.len(), revision: object.mod_revision }
-    }
 }
 
 async fn key_page(access: &StoreAccess, key: &str) -> Result<Reply, Failure> {

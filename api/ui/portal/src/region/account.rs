@@ -230,18 +230,13 @@ fn encode(fields: &[(&str, &str)]) -> String {
     query.to_url("").trim_start_matches('?').into()
 }
 
-/// Signs in as a user (`admin@kelson.local`), or as an application by its id.
+/// Signs in with the fields `user` and `secret`: as a user (`admin@kelson.local`), or as an application by its id.
 ///
 /// # Errors
 /// With the reason, in words for the user.
-pub async fn sign_in(
-    region: &RegionAccess,
-    user: &str,
-    secret: &str,
-    tables: &Arc<Tables>,
-) -> Result<Arc<RegionAccount>, String> {
-    let user = user.trim();
-    let secret = secret.trim();
+pub async fn sign_in(region: &RegionAccess, form: &Query, tables: &Arc<Tables>) -> Result<Arc<RegionAccount>, String> {
+    let user = form.get("user").trim();
+    let secret = form.get("secret").trim();
     if user.is_empty() || secret.is_empty() {
         return Err("Enter a user and the secret.".into());
     }

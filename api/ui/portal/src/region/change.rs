@@ -10,15 +10,14 @@ use serde_json::{Value, json};
 use super::account::managed_path;
 use super::confirmation;
 use super::documents::{Cluster, Pool, node_kind};
-use super::header::head;
 use super::request::RegionRequest;
-use super::view::pool_cost;
+use super::view::{head, pool_cost};
 use crate::blockers;
 use crate::format::{self, counted};
 use crate::money::{NANOS_PER_CENT, cents, parse, usd};
 use crate::query::Query;
 use crate::reply::{Failure, Page, Reply};
-use crate::urls::cluster_url;
+use crate::urls::{cluster_url, managed_url};
 
 /// Most nodes of a pool, as the service has it.
 const MAX_NODES: u32 = 1000;
@@ -30,7 +29,7 @@ const MAX_OFFERED: usize = 100;
 #[derive(Default)]
 struct Plan {
     title: String,
-    text: Option<Markup>,
+    text: Markup,
     /// Fields that change the plan while they are typed into.
     fields: Option<Markup>,
     /// Cents a month, before and after.
@@ -56,9 +55,7 @@ pub async fn page(request: &RegionRequest, cluster: &Cluster, action: &str) -> R
             let pool = pool(cluster, query.get("pool"))?;
             Plan {
                 title: format!("Delete pool {}", pool.name()),
-                text: Some(
-                    html! { p { "Its " (counted(pool.count() as usize, "node is", "nodes are")) " drained and removed. The pods start on other pools, as far as they fit there." } },
-                ),
+                text: html! { p { "Its " (counted(pool.count() as usize, "node is", "nodes are")) " drained and removed. The pods start on other pools, as far as they fit there." } },
                 cost: pool_cost(request, cluster, pool).map(|cost| (cost / NANOS_PER_CENT, 0)),
                 button: format!("Delete {}", pool.name()),
                 is_danger: true,
@@ -80,7 +77,7 @@ fn review(request: &RegionRequest, cluster: &Cluster, action: &str, plan: &Plan)
         (head(cluster))
         section.review aria-labelledby="review" {
             h2 #review { (plan.title) }
-            @if let Some(text) = &plan.text { (text) }
+            (plan.text)
             form action=(url) data-live-form[plan.fields.is_some()] {
                 input type="hidden" name="do" value=(action);
                 @if !request.query.get("pool").is_empty() && action != "add-pool" { input type="hidden" name="pool" value=(request.query.get("pool")); }
@@ -135,11 +132,11 @@ async fn scale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failu
     let outcome = Simulation::from(request.account.send(Method::POST, &path, &change).await?);
     let amount = |cost: &Value| parse(cost.as_str().unwrap_or_default());
     plan.cost = Some((amount(outcome.monthly_cost().now()), amount(outcome.monthly_cost().then())));
-    plan.text = Some(html! {
+    plan.text = html! {
         p { "It has " (format::count(pool.count() as usize, "node")) " of " (pool.vm_size()) "." }
         @if outcome.pods_without_node() > 0 { p.notice.wrn { "! " (format::count(outcome.pods_without_node() as usize, "pod")) " would find no node." } }
         @if pool.enable_auto_scaling() { p.notice.wrn { "! The autoscaler decides about this pool, and may change the number again." } }
-    });
+    };
     plan.button = format!("Scale {} to {}", pool.name(), format::count(count as usize, "node"));
     plan.values = vec![("pool", pool.name().to_string()), ("count", asked)];
     Ok(plan)
@@ -161,7 +158,7 @@ fn autoscale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure
     let of = |count: &str| one.map(|one| one / NANOS_PER_CENT * i64::from(number(count).unwrap_or(0)));
     Ok(Plan {
         title: format!("Autoscaler of pool {}", pool.name()),
-        text: Some(html! { p { "The pool grows when pods find no node, and shrinks when nodes are hardly used." } }),
+        text: html! { p { "The pool grows when pods find no node, and shrinks when nodes are hardly used." } },
         fields: Some(html! {
             p.field { label for="min" { "Minimum nodes" } input #min type="number" name="min" min="0" max=(MAX_NODES) value=(least) required; }
             p.field { label for="max" { "Maximum nodes" } input #max type="number" name="max" min="1" max=(MAX_NODES) value=(most) required; }
@@ -242,7 +239,7 @@ async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Fai
     let base = cluster_url(cluster.group(), cluster.name());
     Ok(Plan {
         title: "Upgrade Kubernetes".into(),
-        text: Some(html! {
+        text: html! {
             p { "Now " (cluster.properties().current_kubernetes_version()) ". The control plane comes first, then all nodes: each is drained and replaced, a few at a time. Disruption budgets hold." }
             p { "Until it ends, " @if extra == 1 { "1 extra node runs" } @else { (extra) " extra nodes run" } ", for " b { (usd(hourly)) } " an hour." }
             (unchecked.unwrap_or_default())
@@ -250,7 +247,7 @@ async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Fai
                 p.notice.wrn { "! These budgets allow no eviction now, and would stop the upgrade: "
                     @for (at, budget) in blocked.iter().enumerate() { @if at > 0 { ", " } a href=(budget.url(&base)) { (budget.name()) } } }
             }
-        }),
+        },
         fields: (!versions.is_empty()).then(|| html! {
             p.field { label for="version" { "To version " } select #version name="version" { @for version in &versions { option selected[*version == chosen] { (version) } } } }
         }),
@@ -278,9 +275,7 @@ fn tier(request: &RegionRequest, cluster: &Cluster) -> Plan {
     let price = |tier: &str| Some(prices?.control_plane(tier)? / NANOS_PER_CENT);
     Plan {
         title: "Change the tier".into(),
-        text: Some(
-            html! { p { "Now " (cluster.sku().tier()) ". Free has one control plane member, Standard and Premium have three. The cluster keeps running." } },
-        ),
+        text: html! { p { "Now " (cluster.sku().tier()) ". Free has one control plane member, Standard and Premium have three. The cluster keeps running." } },
         fields: Some(html! {
             p.field { label for="tier" { "Tier " } select #tier name="tier" { @for tier in ["Free", "Standard", "Premium"] { option selected[tier == chosen] { (tier) } } } }
         }),
@@ -319,7 +314,7 @@ fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
     };
     Plan {
         title: format!("{verb} {}", cluster.name()),
-        text: Some(html! { p { (text) } }),
+        text: html! { p { (text) } },
         cost,
         button: format!("{verb} {}", cluster.name()),
         is_danger: matches!(action, "delete" | "stop"),
@@ -330,7 +325,7 @@ fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
 /// Makes a change that the user confirmed.
 pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<Reply, Failure> {
     let form = &request.form;
-    if let Some(review) = confirmation::outdated(form, &crate::urls::managed_url(group, name)) {
+    if let Some(review) = confirmation::outdated(form, &managed_url(group, name)) {
         return Ok(review);
     }
     let path = managed_path(group, name);
@@ -340,23 +335,22 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         let wrong = || Failure::Invalid(format!("{:?} is not a number.", form.get(field)));
         form.get(field).trim().parse::<u32>().map_err(|_| wrong())
     };
-    match form.get("do") {
+    let (method, target, body) = match form.get("do") {
         "scale" => {
             // A pool that does not exist would be created.
-            let cluster = request.account.managed_cluster(group, name).await?;
-            self::pool(&cluster, form.get("pool"))?;
-            account.send(Method::PUT, &pool, &json!({"properties": {"count": number("count")?}})).await?;
+            self::pool(&account.managed_cluster(group, name).await?, form.get("pool"))?;
+            (Method::PUT, pool, json!({"properties": {"count": number("count")?}}))
         }
         "autoscale" => {
             let bounds = json!({"enableAutoScaling": true, "minCount": number("min")?, "maxCount": number("max")?});
-            account.send(Method::PUT, &pool, &json!({ "properties": bounds })).await?;
+            (Method::PUT, pool, json!({ "properties": bounds }))
         }
         "add-pool" => {
             let path = format!("{path}/agentPools/{}", crate::api::escape(form.get("name")));
             let properties = json!({"vmSize": form.get("size"), "count": number("count")?, "mode": "User"});
-            account.send(Method::PUT, &path, &json!({ "properties": properties })).await?;
+            (Method::PUT, path, json!({ "properties": properties }))
         }
-        "delete-pool" => drop(account.send(Method::DELETE, &pool, &json!({})).await?),
+        "delete-pool" => (Method::DELETE, pool, json!({})),
         "upgrade" => {
             let mut cluster = account.managed_cluster(group, name).await?;
             let properties = cluster.properties_mut();
@@ -364,27 +358,23 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
             for pool in properties.agent_pool_profiles_mut().iter_mut() {
                 pool.set_orchestrator_version(form.get("version"));
             }
-            account.send(Method::PUT, &path, cluster.json()).await?;
+            (Method::PUT, path, Value::from(cluster))
         }
-        "tier" => {
-            drop(account.send(Method::PUT, &path, &json!({"sku": {"name": "Base", "tier": form.get("tier")}})).await?)
-        }
+        "tier" => (Method::PUT, path, json!({"sku": {"name": "Base", "tier": form.get("tier")}})),
         "rollback" => {
-            let cluster = request.account.managed_cluster(group, name).await?;
+            let cluster = account.managed_cluster(group, name).await?;
             for pool in cluster.pools() {
                 account.send(Method::POST, &format!("{path}/agentPools/{}/rollback", pool.name()), &json!({})).await?;
             }
+            return Ok(Reply::Redirect(managed_url(group, name)));
         }
-        action @ ("stop" | "start" | "abort") => {
-            drop(account.send(Method::POST, &format!("{path}/{action}"), &json!({})).await?)
-        }
-        "delete" => {
-            account.send(Method::DELETE, &path, &json!({})).await?;
-            return Ok(Reply::Redirect("/".into()));
-        }
+        action @ ("stop" | "start" | "abort") => (Method::POST, format!("{path}/{action}"), json!({})),
+        "delete" => (Method::DELETE, path, json!({})),
         _ => return Err(Failure::NotFound("There is no such change.".into())),
-    }
-    Ok(Reply::Redirect(crate::urls::managed_url(group, name)))
+    };
+
+    account.send(method, &target, &body).await?;
+    Ok(Reply::Redirect(if form.get("do") == "delete" { "/".into() } else { managed_url(group, name) }))
 }
 
 #[cfg(test)]

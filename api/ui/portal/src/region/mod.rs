@@ -9,7 +9,6 @@ mod confirmation;
 mod costs;
 mod create;
 mod documents;
-mod header;
 mod navigation;
 mod prices;
 mod quotas;

@@ -9,6 +9,7 @@ use crate::format::number;
 use crate::money::usd;
 pub use crate::pages::parts::{cards, grid};
 use crate::prices::NanoUsd;
+use crate::query::Query;
 use crate::reply::Failure;
 use crate::status::StatusLevel;
 use crate::time;
@@ -39,10 +40,6 @@ pub fn pool_cost(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Opt
     Some(node.saturating_mul(count))
 }
 
-pub fn price(cost: Option<NanoUsd>) -> Markup {
-    html! { @match cost { Some(cost) => { (usd(cost)) } None => { span.muted { "no price" } } } }
-}
-
 /// Cells of a pool in a table, from its state to its price.
 pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Markup {
     html! {
@@ -51,7 +48,7 @@ pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Ma
         td.n { (number(pool.count() as usize)) }
         td.n { (bounds(pool)) }
         td { (pool.vm_size()) @if pool.is_spot() { " · spot" } }
-        td.n { (price(pool_cost(request, cluster, pool))) }
+        td.n { @if let Some(cost) = pool_cost(request, cluster, pool) { (usd(cost)) } @else { span.muted { "no price" } } }
     }
 }
 
@@ -60,5 +57,31 @@ pub fn bounds(pool: &Pool) -> Markup {
     let bound = |value: Option<u64>| value.map_or_else(|| "?".to_string(), |value| value.to_string());
     html! {
         @if pool.enable_auto_scaling() { (bound(pool.min_count())) "–" (bound(pool.max_count())) } @else { span.muted { "fixed" } }
+    }
+}
+
+/// Changes of the whole cluster that are possible now, with their names for users.
+fn offered(cluster: &Cluster) -> Vec<(&'static str, &'static str)> {
+    if cluster.is_stopped() {
+        return vec![("start", "Start"), ("delete", "Delete")];
+    }
+    if cluster.state().0 == StatusLevel::Progress {
+        return vec![("abort", "Pause the change")];
+    }
+    vec![("upgrade", "Upgrade"), ("add-pool", "Add pool"), ("tier", "Tier"), ("stop", "Stop"), ("delete", "Delete")]
+}
+
+/// Name and actions of a cluster.
+pub fn head(cluster: &Cluster) -> Markup {
+    let url = cluster.managed_url();
+    html! {
+        p.crumbs { a href="/" { "Clusters" } }
+        div.head {
+            h1 { (cluster.name()) }
+            @if !cluster.is_stopped() { a.button.primary href=(cluster.url()) { "Open the cluster" } }
+            @for (action, label) in offered(cluster) {
+                a.button href=(Query::default().with("do", action).to_url(&url)) { (label) "…" }
+            }
+        }
     }
 }

@@ -87,19 +87,11 @@ impl Table {
     /// Waits until there are rows to show, all of them if `complete`, or an error; at most 10 s.
     pub async fn ready(&self, complete: bool) {
         let mut changes = self.changes();
-        let wait = async {
-            loop {
-                {
-                    let now = self.read();
-                    if now.error.is_some() || (now.is_listed && (!complete || now.missing == 0)) {
-                        return;
-                    }
-                }
-                if changes.changed().await.is_err() {
-                    return;
-                }
-            }
+        let is_ready = || {
+            let now = self.read();
+            now.error.is_some() || (now.is_listed && (!complete || now.missing == 0))
         };
+        let wait = async { while !is_ready() && changes.changed().await.is_ok() {} };
         let _ = tokio::time::timeout(PATIENCE, wait).await;
     }
 }
@@ -259,8 +251,7 @@ fn apply(state: &State, changes: Vec<(bool, TableResponse)>) {
     let now = time::now() + state.clock_offset;
     let mut snapshot = state.snapshot.write();
     for (is_deleted, table) in changes {
-        let rows = table.into_rows(&snapshot.columns, now);
-        for row in rows {
+        for row in table.into_rows(&snapshot.columns, now) {
             if is_deleted {
                 snapshot.rows.remove(&*row.key());
             } else {

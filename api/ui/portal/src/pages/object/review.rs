@@ -35,13 +35,10 @@ pub async fn page(subject: &Subject<'_>, action: &str) -> Result<Reply, Failure>
         "uncordon" => ("Uncordon", html! { p { "The node takes new pods again." } }, html! {}),
         "drain" => ("Drain", drain(subject).await?, html! {}),
         "delete" => {
-            let uid = subject.object.metadata().uid();
+            let objects = std::slice::from_ref(&subject.object);
+            let text = dependents::preview(subject.request, subject.resource, objects).await?;
             // What has the same name later is another object, and is not deleted.
-            (
-                "Delete",
-                dependents::preview(subject.request, subject.resource, std::slice::from_ref(&subject.object)).await?,
-                html! { input type="hidden" name="uid" value=(uid); },
-            )
+            ("Delete", text, html! { input type="hidden" name="uid" value=(subject.object.metadata().uid()); })
         }
         _ => return Err(Failure::NotFound("There is no such action.".into())),
     };

@@ -11,7 +11,6 @@ use serde_json::json;
 
 use crate::api::escape;
 use crate::format;
-use crate::pages::lookup;
 use crate::pages::nodes::{bar, percent};
 use crate::pages::parts::{gap, grid, link};
 use crate::subject::Subject;
@@ -59,8 +58,7 @@ fn amount(resource: &str, value: i64) -> String {
 /// The section `Allocated resources` of a node.
 pub async fn html(subject: &Subject<'_>) -> Markup {
     let selector = format!("spec.nodeName={},status.phase!=Succeeded,status.phase!=Failed", subject.name);
-    let pods =
-        lookup::list::<Pod>(subject.request, "", "pods", "", &format!("fieldSelector={}", escape(&selector))).await;
+    let pods = subject.request.list::<Pod>("", "pods", "", &format!("fieldSelector={}", escape(&selector))).await;
     if pods.gap.is_some() {
         return html! { h2 { "Allocated resources" } (gap(pods.gap.as_deref())) };
     }

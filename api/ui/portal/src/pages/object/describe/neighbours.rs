@@ -70,7 +70,7 @@ async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
     let lease = request.account.api.get::<Lease>(&lease_path).await;
     let on_node = format!("fieldSelector=spec.nodeName%3D{name}");
-    let slices = lookup::list::<ResourceSlice>(request, "resource.k8s.io", "resourceslices", "", &on_node).await;
+    let slices = request.list::<ResourceSlice>("resource.k8s.io", "resourceslices", "", &on_node).await;
 
     let rows = html! { @for slice in &slices.objects {
         @let name = slice.metadata().name();
@@ -93,8 +93,8 @@ async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
 }
 
 async fn namespace(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
-    let found = lookup::list::<ResourceQuota>(subject.request, "", "resourcequotas", subject.name, "").await;
-    let ranges = lookup::list::<LimitRange>(subject.request, "", "limitranges", subject.name, "").await;
+    let found = subject.request.list::<ResourceQuota>("", "resourcequotas", subject.name, "").await;
+    let ranges = subject.request.list::<LimitRange>("", "limitranges", subject.name, "").await;
     let limits = html! { @for range in &ranges.objects {
         @let name = range.metadata().name();
         div.panel { h3 { (link(subject.request.link("", "limitranges", subject.name, name), name)) } (fields.all(range.spec().json())) }
@@ -135,7 +135,7 @@ impl ServiceEndpoint {
 async fn endpoints(subject: &Subject<'_>, service: &str) -> Found<ServiceEndpoint> {
     let query = format!("labelSelector=kubernetes.io%2Fservice-name%3D{}", escape(service));
     let slices: Found<EndpointSlice> =
-        lookup::list(subject.request, "discovery.k8s.io", "endpointslices", subject.namespace, &query).await;
+        subject.request.list("discovery.k8s.io", "endpointslices", subject.namespace, &query).await;
 
     let mut objects = Vec::new();
     for slice in &slices.objects {

@@ -10,7 +10,6 @@ use serde_json::Value;
 
 use crate::any_object::AnyObject;
 use crate::format::{count, number};
-use crate::pages::lookup;
 use crate::pages::parts::{gap, link};
 use crate::request::Request;
 use crate::resource::Resource;
@@ -50,7 +49,7 @@ pub async fn html(request: &Request, resource: &Resource, objects: &[AnyObject])
     let mut users = Vec::new();
     let mut missing = None;
     for namespace in namespaces {
-        let pods = lookup::list::<Pod>(request, "", "pods", namespace, "").await;
+        let pods = request.list::<Pod>("", "pods", namespace, "").await;
         missing = missing.or(pods.gap);
         let used = || objects.iter().map(AnyObject::metadata).filter(|meta| meta.namespace() == namespace);
         for pod in &pods.objects {

@@ -155,7 +155,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let (portal, portal_url) = portal::of_cluster(user, access, &api_url, certificates.ca_pem(), &portal_listener)?;
     clients.start("portal", portal.serve(portal_listener, folder.path(), clients.token()));
     let etcd_url = store.url.clone().unwrap_or_else(|| "closed (open it with --client-listen)".into());
-    let addresses = [("Kubernetes API", &*api_url), ("etcd API", &*etcd_url), ("portal", &*portal_url)];
+    let addresses = [["Kubernetes API", &*api_url], ["etcd API", &*etcd_url], ["portal", &*portal_url]];
 
     let nodes = cluster.nodes.clone();
     let earlier = cluster.node_config.clone();
@@ -170,7 +170,13 @@ pub async fn run(options: DevOptions) -> Result<()> {
         }
         wait_for_nodes(options.nodes, &nodes, timeout, &remedy).await;
         let ready_nodes = nodes.progress().ready.min(options.nodes as usize);
-        announce(version, ready_nodes, real, &file, addresses, &folder, &stop).await;
+        let mut table = Table::new();
+        table.load_preset(presets::NOTHING).add_rows(addresses);
+        table.add_row(["kubeconfig", &file.display().to_string()]);
+        table.add_row(["data", &data_location(&folder)]);
+        table.add_row(["version", &version.to_string()]);
+        table.add_row(["nodes", &format!("{ready_nodes} Ready")]);
+        announce(table, real, &file, &stop).await;
     };
     cluster.run_until(store, stop.run_until_cancelled(ready).map(|_| Ok(()))).await
 }
@@ -211,29 +217,15 @@ struct StartingNode {
     ready: oneshot::Receiver<()>,
 }
 
-/// Prints the addresses and `ready`, and waits for the shutdown.
-async fn announce(
-    version: KubernetesVersion,
-    ready_nodes: usize,
-    real: Option<StartingNode>,
-    kubeconfig: &Path,
-    addresses: [(&str, &str); 3],
-    folder: &Folder,
-    stop: &CancellationToken,
-) {
-    let data = match folder {
+fn data_location(folder: &Folder) -> String {
+    match folder {
         Folder::Kept(path) => path.display().to_string(),
         Folder::Temporary(_) => "in memory (--ephemeral)".into(),
-    };
-    let mut table = Table::new();
-    table.load_preset(presets::NOTHING);
-    for (name, address) in addresses {
-        table.add_row([name, address]);
     }
-    table.add_row(["kubeconfig", &kubeconfig.display().to_string()]);
-    table.add_row(["data", &data]);
-    table.add_row(["version", &version.to_string()]);
-    table.add_row(["nodes", &format!("{ready_nodes} Ready")]);
+}
+
+/// Prints the table of addresses and `ready`, and waits for the shutdown.
+async fn announce(mut table: Table, real: Option<StartingNode>, kubeconfig: &Path, stop: &CancellationToken) {
     if let Some(StartingNode { name, ready }) = real {
         if ready.await.is_err() {
             // The node has failed, which ends the process.

@@ -4,9 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
-use comfy_table::Table;
 pub use kelson_host::logs::collect;
-use kelson_managed::kql::Answer;
 use kelson_managed::logs::analytics;
 pub use kelson_region::logs::local;
 
@@ -65,7 +63,11 @@ pub fn run(options: &Logs) -> Result<()> {
                 println!("{}", row.iter().map(|value| value.to_text()).collect::<Vec<_>>().join("  "));
             }
         }
-        OutputFormat::Table => println!("{}", table(&answer)),
+        OutputFormat::Table => {
+            let mut table = output::table(answer.columns.iter().map(|column| &column.name));
+            table.add_rows(answer.rows.iter().map(|row| row.iter().map(|value| value.to_text())));
+            println!("{table}");
+        }
     }
     Ok(())
 }
@@ -79,25 +81,12 @@ fn filtered(options: &Logs) -> String {
     }
     if let Some(level) = &options.level {
         let count = LEVELS.iter().position(|known| known == level).unwrap_or_default() + 1;
-        query += &format!(
-            " | where Level in ({})",
-            LEVELS[..count].iter().map(|level| quoted(level)).collect::<Vec<_>>().join(", ")
-        );
+        let levels: Vec<_> = LEVELS[..count].iter().map(|level| quoted(level)).collect();
+        query += &format!(" | where Level in ({})", levels.join(", "));
     }
     if let Some(text) = &options.text {
         query += &format!(" | where Message contains {}", quoted(text));
     }
-    query
-        + &format!(
-            " | top {} by TimeGenerated desc | order by TimeGenerated asc | project TimeGenerated, Level, Category, Message",
-            options.limit
-        )
-}
-
-fn table(answer: &Answer) -> Table {
-    let mut table = output::table(answer.columns.iter().map(|column| &column.name));
-    for row in &answer.rows {
-        table.add_row(row.iter().map(|value| value.to_text()));
-    }
-    table
+    query += &format!(" | top {} by TimeGenerated desc | order by TimeGenerated asc", options.limit);
+    query + " | project TimeGenerated, Level, Category, Message"
 }

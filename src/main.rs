@@ -82,11 +82,8 @@ fn main() -> ExitCode {
     }
     let flags_of = |command: &str| arguments.split_first().filter(|(first, _)| *first == command).map(|(_, rest)| rest);
     if let Some(flags) = flags_of("store") {
-        return examples::after_help(
-            "store",
-            flags,
-            kelson_store::main(&program, flags, kelson_allocator::use_small_pages),
-        );
+        let code = kelson_store::main(&program, flags, kelson_allocator::use_small_pages);
+        return examples::after_help("store", flags, code);
     }
     end_with_the_reader();
     if let Some(flags) = flags_of("apiserver") {

@@ -17,6 +17,7 @@ use kelson_wire::kube::timestamp;
 use serde_json::{Value, json};
 
 use super::documents::{Resource, ResourceList};
+use super::names::Named;
 use super::{health, names, tables};
 use crate::output::{self, OutputFormat};
 
@@ -37,11 +38,7 @@ pub enum BackupCommand {
         delete: bool,
     },
     /// List the backups of a cluster, and the times that they restore. Fails if backups cannot be made.
-    Backups {
-        /// Name of the cluster.
-        #[arg(value_parser = names::parse)]
-        name: String,
-    },
+    Backups(Named),
     /// Restore each backup of a cluster into a temporary store. The cluster stays as it is.
     VerifyBackups {
         /// Name of the cluster.
@@ -94,11 +91,7 @@ pub enum BackupCommand {
         never: bool,
     },
     /// Wake a sleeping cluster before its next connection.
-    Wake {
-        /// Name of the cluster.
-        #[arg(value_parser = names::parse)]
-        name: String,
-    },
+    Wake(Named),
 }
 
 #[derive(Args)]
@@ -170,13 +163,15 @@ impl BackupCommand {
                 clusters.call(Method::DELETE, name, &path, None).await?;
                 (found, format!("the backup {backup} of {name} is deleted"))
             }
-            BackupCommand::Backups { name } => {
+            BackupCommand::Backups(Named { name }) => {
                 let backups = ResourceList::from(clusters.call(Method::GET, name, "backups", None).await?);
                 output::print(backups.value().json(), tables::backups(backups.value().as_slice()), format)?;
                 return clusters.check_backups(name).await;
             }
             BackupCommand::VerifyBackups { name, backup } => {
-                return health::verify_backups(clusters, name, backup.as_deref(), format).await;
+                let checks = during("verify", clusters.verify_backups(name, backup.as_deref())).await?;
+                health::report("BACKUP", &checks, format)?;
+                return if backup.is_none() { clusters.check_backups(name).await } else { Ok(()) };
             }
             BackupCommand::BackupPolicy { name, enabled, interval, retention, max_backups, max_size_mib } => {
                 let change = json!({
@@ -202,7 +197,9 @@ impl BackupCommand {
                 let when = after.map_or("only on request".into(), |after| format!("after {after} without a client"));
                 (policy, format!("{name} sleeps {when}"))
             }
-            BackupCommand::Wake { name } => (clusters.act(name, "wake", None).await?, format!("{name} is awake")),
+            BackupCommand::Wake(Named { name }) => {
+                (clusters.act(name, "wake", None).await?, format!("{name} is awake"))
+            }
         };
         output::print(&document, text, format)
     }

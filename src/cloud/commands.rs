@@ -17,6 +17,7 @@ use super::backup_commands::BackupCommand;
 use super::create::{Create, tier_parser};
 use super::data_dir::DataDir;
 use super::documents::{Invoice, Resource};
+use super::names::Named;
 use super::{advance, health, images, names, simulate, tables, upgrade_check};
 use crate::output::{OutputFormat, print};
 
@@ -36,14 +37,6 @@ pub struct Cluster {
     output: Option<OutputFormat>,
     #[command(subcommand)]
     command: Command,
-}
-
-/// The cluster that a command is about.
-#[derive(Args)]
-struct Named {
-    /// Name of the cluster.
-    #[arg(value_parser = names::parse)]
-    name: String,
 }
 
 #[derive(Subcommand)]
@@ -221,7 +214,7 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
     let (name, outcome) = match command {
         Command::Create(_) | Command::List | Command::Advance(_) => unreachable!("`run` has carried it out"),
         Command::Show(Named { name }) => return show(clusters, &name, output.unwrap_or(OutputFormat::Json)).await,
-        Command::Health(Named { name }) => return health::show(clusters, &name, format).await,
+        Command::Health(Named { name }) => return health::report("TASK", &clusters.health(&name).await?, format),
         Command::Scale { cluster: Named { name }, node_count, nodepool } => {
             during("scale", clusters.scale(&name, nodepool.as_deref(), node_count)).await?;
             (name, "is scaled".into())

@@ -219,13 +219,8 @@ pub async fn verify(options: VerifyOptions) -> Result<()> {
     output::print(&serde_json::to_value(&results)?, table, options.output)?;
 
     let errors: Vec<_> = results.iter().filter_map(|result| result.error.as_deref()).collect();
-    ensure!(
-        errors.is_empty(),
-        "{} of {} series cannot be restored:\n{}",
-        errors.len(),
-        results.len(),
-        errors.join("\n")
-    );
+    let (failed, all) = (errors.len(), results.len());
+    ensure!(errors.is_empty(), "{failed} of {all} series cannot be restored:\n{}", errors.join("\n"));
     Ok(())
 }
 

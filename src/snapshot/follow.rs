@@ -15,28 +15,31 @@ pub enum FollowCommand {
     /// Show the phase and the lag of a member that follows an etcd. Fails if the copy has diverged or is stuck.
     Status(RunningMember),
     /// Compare the copy with etcd, stop etcd's writes, and serve in its place. etcd loses its members and its quorum.
-    CutOver {
-        #[command(flatten)]
-        member: RunningMember,
-        /// Let etcd go on if its last changes are not copied and compared within this time.
-        #[arg(long, default_value = "1500ms", value_name = "DURATION", value_parser = interval::parse_positive)]
-        max_pause: Duration,
-        /// Leave etcd its members. It refuses writes, but answers reads with old data until you stop it.
-        #[arg(long)]
-        keep_etcd: bool,
-        /// Complete an interrupted cut-over although etcd does not answer. Writes that it has taken since are lost.
-        #[arg(long, conflicts_with_all = ["keep_etcd", "max_pause", "ignore_clients", "ignore_settings", "discard_v2_keys"])]
-        etcd_is_gone: bool,
-        /// Go on although clients are connected to etcd itself, or may be. They lose their store.
-        #[arg(long)]
-        ignore_clients: bool,
-        /// Go on although the new members have lower limits or less access control than etcd.
-        #[arg(long)]
-        ignore_settings: bool,
-        /// Go on although etcd has keys of the API v2. They are not copied.
-        #[arg(long)]
-        discard_v2_keys: bool,
-    },
+    CutOver(CutOverFlags),
+}
+
+#[derive(Args)]
+pub struct CutOverFlags {
+    #[command(flatten)]
+    member: RunningMember,
+    /// Let etcd go on if its last changes are not copied and compared within this time.
+    #[arg(long, default_value = "1500ms", value_name = "DURATION", value_parser = interval::parse_positive)]
+    max_pause: Duration,
+    /// Leave etcd its members. It refuses writes, but answers reads with old data until you stop it.
+    #[arg(long)]
+    keep_etcd: bool,
+    /// Complete an interrupted cut-over although etcd does not answer. Writes that it has taken since are lost.
+    #[arg(long, conflicts_with_all = ["keep_etcd", "max_pause", "ignore_clients", "ignore_settings", "discard_v2_keys"])]
+    etcd_is_gone: bool,
+    /// Go on although clients are connected to etcd itself, or may be. They lose their store.
+    #[arg(long)]
+    ignore_clients: bool,
+    /// Go on although the new members have lower limits or less access control than etcd.
+    #[arg(long)]
+    ignore_settings: bool,
+    /// Go on although etcd has keys of the API v2. They are not copied.
+    #[arg(long)]
+    discard_v2_keys: bool,
 }
 
 #[derive(Args)]
@@ -52,24 +55,16 @@ pub struct RunningMember {
 pub async fn run(command: FollowCommand) -> Result<()> {
     match command {
         FollowCommand::Status(member) => status(member).await,
-        FollowCommand::CutOver {
-            member,
-            max_pause,
-            keep_etcd,
-            etcd_is_gone,
-            ignore_clients,
-            ignore_settings,
-            discard_v2_keys,
-        } => {
+        FollowCommand::CutOver(flags) => {
             let mut request = CutOver::default();
-            request.max_pause = max_pause;
-            request.keeps_etcd = keep_etcd;
-            request.is_etcd_gone = etcd_is_gone;
-            request.ignores_clients = ignore_clients;
-            request.ignores_settings = ignore_settings;
-            request.discards_v2_keys = discard_v2_keys;
+            request.max_pause = flags.max_pause;
+            request.keeps_etcd = flags.keep_etcd;
+            request.is_etcd_gone = flags.etcd_is_gone;
+            request.ignores_clients = flags.ignore_clients;
+            request.ignores_settings = flags.ignore_settings;
+            request.discards_v2_keys = flags.discard_v2_keys;
 
-            let work = request.run(&member.data_dir);
+            let work = request.run(&flags.member.data_dir);
             let report = progress::during("comparing and cutting over", work).await?;
             let CutOverReport { revision, compared_keys, pause_seconds, .. } = report;
             let keys = progress::count(compared_keys, "key");
@@ -78,7 +73,7 @@ pub async fn run(command: FollowCommand) -> Result<()> {
                 "Kelson serves from revision {revision}: compared {keys}, paused for {pause_seconds:.2} s\n{next}"
             );
             let text = [&[text][..], &report.notes].concat().join("\n");
-            output::print(&serde_json::to_value(&report)?, text, member.output)
+            output::print(&serde_json::to_value(&report)?, text, flags.member.output)
         }
     }
 }

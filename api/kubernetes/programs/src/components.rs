@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
-use kelson_controllers::{Election, PrivateKeyPem};
+use kelson_controllers::{Election, Error, PrivateKeyPem};
 use kelson_kube::{AuthenticationConfig, FeatureGates, Gateway, RequestHeaderConfig, User};
 use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_scheduler::Settings;
@@ -112,11 +112,7 @@ pub fn start_elected_controllers(tasks: &mut Tasks, client: Client, settings: ke
 }
 
 /// Runs a scheduler. Its metrics are not served.
-pub async fn run_scheduler(
-    client: Client,
-    settings: Settings,
-    stop: CancellationToken,
-) -> Result<(), kelson_controllers::Error> {
+pub async fn run_scheduler(client: Client, settings: Settings, stop: CancellationToken) -> Result<(), Error> {
     let metrics = settings.new_metrics();
     kelson_scheduler::run_configured(client, settings, metrics, stop).await;
     Ok(())

@@ -30,6 +30,7 @@ pub fn config(values: &FlagValues, managed: Option<&Certificates>, advertise: So
     // As upstream, 0 is no limit.
     let limit = |name: &str| if places(name) == 0 { usize::from(u16::MAX) } else { places(name) };
     let gates = features::gates(values).map_err(anyhow::Error::msg)?;
+    let follows_encryption = values.switch("encryption-provider-config-automatic-reload");
     let has_identity = !values.is_kelson() && gates.enabled(Feature::APIServerIdentity);
     Ok(Config {
         advertise,
@@ -45,11 +46,7 @@ pub fn config(values: &FlagValues, managed: Option<&Certificates>, advertise: So
         store_prefix: values.text("etcd-prefix"),
         store_overrides: store::overrides(values)?,
         data_as_protobuf: values.text("storage-media-type") == "application/vnd.kubernetes.protobuf",
-        encryption: config_file(
-            values,
-            "encryption-provider-config",
-            values.switch("encryption-provider-config-automatic-reload"),
-        )?,
+        encryption: config_file(values, "encryption-provider-config", follows_encryption)?,
         egress_selector: config_file(values, "egress-selector-config-file", false)?,
         priority_and_fairness: values.switch("enable-priority-and-fairness"),
         node_ports: values.ports("service-node-port-range"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
-use kelson_controllers::PrivateKeyPem;
+use kelson_controllers::{Error, PrivateKeyPem};
 use kelson_kube::pki::{Authority, Identity};
 use kelson_kube::{FeatureGates, Gateway, KubeletClient, KubernetesVersion, User};
 use kelson_nodesim::{KubeletConfig, Simulator};
@@ -100,11 +100,7 @@ impl Components {
 }
 
 /// Starts a task that is dropped at the end, because the store may be gone by then.
-fn start_task(
-    tasks: &mut Tasks,
-    name: &'static str,
-    task: impl Future<Output = Result<(), kelson_controllers::Error>> + Send + 'static,
-) {
+fn start_task(tasks: &mut Tasks, name: &'static str, task: impl Future<Output = Result<(), Error>> + Send + 'static) {
     let token = tasks.token();
     tasks.start(name, async move { token.run_until_cancelled(task).await.unwrap_or(Ok(())) });
 }

@@ -80,10 +80,7 @@ impl FlagValues {
     }
 
     pub fn text(&self, name: &str) -> String {
-        match self.value(name) {
-            Some(FlagValue::Text(text)) => text,
-            _ => String::new(),
-        }
+        if let Some(FlagValue::Text(text)) = self.value(name) { text } else { String::new() }
     }
 
     /// The text of a flag, unless it is empty.
@@ -92,10 +89,7 @@ impl FlagValues {
     }
 
     pub fn list(&self, name: &str) -> Vec<String> {
-        match self.value(name) {
-            Some(FlagValue::List(list)) => list,
-            _ => Vec::new(),
-        }
+        if let Some(FlagValue::List(list)) = self.value(name) { list } else { Vec::new() }
     }
 
     pub fn switch(&self, name: &str) -> bool {
@@ -103,24 +97,15 @@ impl FlagValues {
     }
 
     pub fn number(&self, name: &str) -> i64 {
-        match self.value(name) {
-            Some(FlagValue::Int(number)) => number,
-            _ => 0,
-        }
+        if let Some(FlagValue::Int(number)) = self.value(name) { number } else { 0 }
     }
 
     pub fn float(&self, name: &str) -> f64 {
-        match self.value(name) {
-            Some(FlagValue::Float(number)) => number,
-            _ => 0.0,
-        }
+        if let Some(FlagValue::Float(number)) = self.value(name) { number } else { 0.0 }
     }
 
     pub fn duration(&self, name: &str) -> Duration {
-        match self.value(name) {
-            Some(FlagValue::Duration(nanos)) => nanos.std(),
-            _ => Duration::ZERO,
-        }
+        if let Some(FlagValue::Duration(nanos)) = self.value(name) { nanos.std() } else { Duration::ZERO }
     }
 
     /// Whether a duration is below zero, for which [`FlagValues::duration`] gives zero.
@@ -129,17 +114,11 @@ impl FlagValues {
     }
 
     pub fn ports(&self, name: &str) -> (u16, u16) {
-        match self.value(name) {
-            Some(FlagValue::Ports(first, last)) => (first, last),
-            _ => (0, 0),
-        }
+        if let Some(FlagValue::Ports(first, last)) = self.value(name) { (first, last) } else { (0, 0) }
     }
 
     pub fn pairs(&self, name: &str) -> BTreeMap<String, String> {
-        match self.value(name) {
-            Some(FlagValue::Pairs(pairs)) => pairs,
-            _ => BTreeMap::new(),
-        }
+        if let Some(FlagValue::Pairs(pairs)) = self.value(name) { pairs } else { BTreeMap::new() }
     }
 }
 

@@ -45,6 +45,7 @@ pub(super) struct Cluster {
     scenario_folder: PathBuf,
     store: Arc<dyn Store>,
     injector: Injector,
+    gates: FeatureGates,
     gateway: Gateway,
     certificates: Certificates,
     transport: Arc<dyn Transport>,
@@ -76,10 +77,8 @@ impl Cluster {
         let injector = Injector::new();
         let gateway =
             Gateway::start_with(store.clone(), config, Some(injector.interceptor())).await.context("API server")?;
-        tasks.start(
-            "API server",
-            gateway.clone().serve(listener, certificates.server_tls(address.ip())?, tasks.token()),
-        );
+        let tls = certificates.server_tls(address.ip())?;
+        tasks.start("API server", gateway.clone().serve(listener, tls, tasks.token()));
 
         let transport = gateway.transport(User::new(ADMIN, &["system:masters", "system:authenticated"]));
         let cluster = Cluster {
@@ -89,12 +88,13 @@ impl Cluster {
             command: Cell::new(None),
             store,
             injector,
+            gates,
             gateway,
             certificates,
             transport,
         };
-        cluster.start_controllers(scenario, gates, tasks)?;
-        cluster.start_nodes(scenario.nodes, version, gates, tasks).await?;
+        cluster.start_controllers(scenario, tasks)?;
+        cluster.start_nodes(scenario.nodes, version, tasks).await?;
         Ok(cluster)
     }
 
@@ -103,36 +103,30 @@ impl Cluster {
         Client::new(transport, user).without_managed_fields().with_field_manager(manager)
     }
 
-    fn start_controllers(&self, scenario: &Scenario, gates: FeatureGates, tasks: &mut Tasks) -> Result<()> {
+    fn start_controllers(&self, scenario: &Scenario, tasks: &mut Tasks) -> Result<()> {
         let mut config = components::controllers_config(&self.certificates)?;
         config.endpoint_updates_batch_period = Duration::ZERO;
         config.controllers = scenario.controllers.clone().unwrap_or(config.controllers);
         if !config.controllers.is_empty() {
             let client = self.client("system:kube-controller-manager", "kube-controller-manager");
-            let features = standalone::controller_features(gates);
+            let features = standalone::controller_features(self.gates);
             tasks.start("controllers", kelson_controllers::run_with(client, config, features, tasks.token()));
         }
 
-        let settings = standalone::scheduler_config(&[])?.with_features(standalone::scheduler_features(gates));
+        let settings = standalone::scheduler_config(&[])?.with_features(standalone::scheduler_features(self.gates));
         let client = self.client("system:kube-scheduler", "kube-scheduler");
         tasks.start("scheduler", components::run_scheduler(client, settings, tasks.token()));
         Ok(())
     }
 
-    async fn start_nodes(
-        &self,
-        count: u32,
-        version: KubernetesVersion,
-        gates: FeatureGates,
-        tasks: &mut Tasks,
-    ) -> Result<()> {
+    async fn start_nodes(&self, count: u32, version: KubernetesVersion, tasks: &mut Tasks) -> Result<()> {
         let mut config = components::nodesim_config(count, ANY_PORT, &self.certificates)?;
         // Each phase of a pod must be much shorter than a quiet period.
         config.timings.pull = (10, 10);
         config.timings.report = 100;
         let (simulator, nodes) = Simulator::new(self.client(SIMULATED_NODES, "kubelet"), config).await?;
         let simulator =
-            simulator.with_gates(standalone::kubelet_gates(gates)).with_kubelet_version(&version.to_string());
+            simulator.with_gates(standalone::kubelet_gates(self.gates)).with_kubelet_version(&version.to_string());
         components::start_simulator(tasks, "nodesim", simulator);
 
         let began = Instant::now();

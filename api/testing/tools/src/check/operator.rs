@@ -44,23 +44,15 @@ impl<'a> OperatorProcess<'a> {
         };
 
         let kubeconfig = cluster.write_kubeconfig(if pod.is_some() { ADMIN } else { OPERATOR }, namespace)?;
-        let usual = cluster.folder.join(HOME).join(".kube");
+        let folder = &cluster.folder;
+        let usual = folder.join(HOME).join(".kube");
         std::fs::create_dir_all(&usual)?;
         if pod.is_none() {
             std::fs::copy(&kubeconfig, usual.join("config"))?;
         }
 
         let output = Output::default();
-        Ok(OperatorProcess {
-            words,
-            settings,
-            namespace,
-            folder: &cluster.folder,
-            kubeconfig,
-            pod,
-            child: None,
-            output,
-        })
+        Ok(OperatorProcess { words, settings, namespace, folder, kubeconfig, pod, child: None, output })
     }
 
     fn command(&self) -> Command {

@@ -33,12 +33,7 @@ pub(super) struct Probe {
 }
 
 impl OperatorPod {
-    pub async fn read(
-        client: &Client,
-        namespace: &str,
-        workload: &str,
-        container: Option<&str>,
-    ) -> Result<OperatorPod> {
+    pub async fn read(client: &Client, namespace: &str, workload: &str, container: Option<&str>) -> Result<Self> {
         let template = Workload::parse(workload)?.template(client, namespace).await;
         let pod = template
             .with_context(|| format!("operator: `setup` must create {workload} in the namespace {namespace}"))?;

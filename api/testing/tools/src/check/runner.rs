@@ -40,14 +40,7 @@ pub(super) async fn can_isolate() -> bool {
 
 impl<'a> ProcessRunner<'a> {
     pub fn new(folder: &'a CheckFolder, job: Job, log: &'a str) -> ProcessRunner<'a> {
-        ProcessRunner {
-            folder,
-            job,
-            log,
-            started: Cell::new(0),
-            shown_failures: Cell::new(0),
-            progress: RefCell::new(None),
-        }
+        ProcessRunner { folder, job, log, started: 0.into(), shown_failures: 0.into(), progress: None.into() }
     }
 
     /// The setup has the machine's network, from which its commands may fetch charts.
@@ -96,11 +89,8 @@ impl Runner for ProcessRunner<'_> {
         let mut progress = self.progress.borrow_mut();
         let progress = progress.get_or_insert_with(|| {
             let runs = report.planned_runs as u64;
-            eprintln!(
-                "the operator makes {}: {} with faults",
-                count(report.writes as u64, "write"),
-                count(runs, "run")
-            );
+            let writes = count(report.writes as u64, "write");
+            eprintln!("the operator makes {writes}: {} with faults", count(runs, "run"));
             Progress::new("runs", runs)
         });
 

@@ -18,6 +18,9 @@ const NAME: ToolFlag =
     ToolFlag::text("name", "NAME", "The cluster [env: KIND_CLUSTER_NAME] [default: kind]").short('n');
 const KUBECONFIG: ToolFlag = ToolFlag::text("kubeconfig", "FILE", "In place of $KUBECONFIG or ~/.kube/config");
 const INTERNAL: ToolFlag = ToolFlag::switch("internal", "Refused: clusters share no network");
+const VERSION: ToolFlag = ToolFlag::switch("version", "Print the version");
+const ALL: ToolFlag = ToolFlag::switch("all", "All clusters that kind has created").short('A');
+const ALL_CLUSTERS: ToolFlag = ToolFlag::switch("all-clusters", "Those of all clusters").short('A');
 const NODES: ToolFlag = ToolFlag::text("nodes", "NAMES", "Only these nodes, separated by commas");
 const CREATE: [ToolFlag; 6] = [
     NAME,
@@ -29,56 +32,38 @@ const CREATE: [ToolFlag; 6] = [
         .checked(|text| GoDuration::parse(text).map(drop).map_err(|error| error.to_string())),
 ];
 
+type Flags = &'static [ToolFlag];
+
 /// A command, or a group of commands.
 pub struct KindCommand {
     /// The words from `kind` on.
     pub path: &'static str,
     /// Stands for the operands in the help; empty if there are none.
     pub operands: &'static str,
-    flags: &'static [ToolFlag],
+    flags: Flags,
     pub about: &'static str,
 }
 
-const fn command(
-    path: &'static str,
-    operands: &'static str,
-    flags: &'static [ToolFlag],
-    about: &'static str,
-) -> KindCommand {
+const fn command(path: &'static str, operands: &'static str, flags: Flags, about: &'static str) -> KindCommand {
     KindCommand { path, operands, flags, about }
 }
 
 const COMMANDS: &[KindCommand] = &[
-    command(
-        "kind",
-        "",
-        &[ToolFlag::switch("version", "Print the version")],
-        "Kelson's test clusters, with the commands of kind",
-    ),
+    command("kind", "", &[VERSION], "Kelson's test clusters, with the commands of kind"),
     command("kind build", "", &[], "Refused: nodes do not boot from an image"),
     command("kind completion", "SHELL", &[], "Print the completion script for bash, zsh, fish or powershell"),
     command("kind create", "", &[], "Create a cluster"),
     command("kind create cluster", "", &CREATE, "Create a cluster, and make it the current context"),
     command("kind delete", "", &[], "Delete clusters"),
     command("kind delete cluster", "", &[NAME, KUBECONFIG], "Delete a cluster and its context, if it exists"),
-    command(
-        "kind delete clusters",
-        "NAME",
-        &[KUBECONFIG, ToolFlag::switch("all", "All clusters that kind has created").short('A')],
-        "Delete several clusters",
-    ),
+    command("kind delete clusters", "NAME", &[KUBECONFIG, ALL], "Delete several clusters"),
     command("kind export", "", &[], "Export a kubeconfig or logs"),
     command("kind export kubeconfig", "", &[NAME, KUBECONFIG, INTERNAL], "Make a cluster the current context"),
     command("kind export logs", "DIR", &[NAME], "Copy all logs to a directory, by default a temporary one"),
     command("kind get", "", &[], "Print clusters, nodes or a kubeconfig"),
     command("kind get clusters", "", &[], "List the clusters"),
     command("kind get kubeconfig", "", &[NAME, INTERNAL], "Print the kubeconfig of a cluster"),
-    command(
-        "kind get nodes",
-        "",
-        &[NAME, ToolFlag::switch("all-clusters", "Those of all clusters").short('A')],
-        "List the nodes of a cluster",
-    ),
+    command("kind get nodes", "", &[NAME, ALL_CLUSTERS], "List the nodes of a cluster"),
     command("kind load", "", &[], "Load images into nodes"),
     command("kind load docker-image", "IMAGE", &[NAME, NODES], "Load images from Docker"),
     command("kind load image-archive", "FILE", &[NAME, NODES], "Load images from archives"),

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Result;
+use kelson_process::shutdown::ignores_hangup;
 use rustix::process::Signal;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{self, SignalKind};
@@ -27,9 +28,7 @@ impl Signals {
         Ok(Signals {
             interrupt: unix::signal(SignalKind::interrupt())?,
             terminate: unix::signal(SignalKind::terminate())?,
-            hangup: (!kelson_process::shutdown::ignores_hangup())
-                .then(|| unix::signal(SignalKind::hangup()))
-                .transpose()?,
+            hangup: if ignores_hangup() { None } else { Some(unix::signal(SignalKind::hangup())?) },
         })
     }
 

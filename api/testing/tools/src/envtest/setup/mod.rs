@@ -103,10 +103,8 @@ impl<'a> Request<'a> {
     fn new(arguments: &'a ToolArguments, operand: &'a str, selector: Selector) -> Result<Request<'a>> {
         let is_installed_only = operand == "latest-on-disk"
             || arguments.switch("installed-only").unwrap_or(variable("ENVTEST_INSTALLED_ONLY").is_some());
-        ensure!(
-            !(is_installed_only && arguments.is_on("force")),
-            "cannot both skip downloading *and* force re-downloading"
-        );
+        let is_forced = arguments.is_on("force");
+        ensure!(!(is_installed_only && is_forced), "cannot both skip downloading *and* force re-downloading");
         ensure!(
             arguments.text("index").is_none_or(|index| index == DEFAULT_INDEX),
             "--index is not supported, because Kelson downloads nothing: remove it, or use `sideload` for other programs"
@@ -159,10 +157,8 @@ impl<'a> Request<'a> {
     fn choose(&self) -> Result<StoreEntry> {
         let installed = self.installed()?.into_iter().next().filter(|_| !self.arguments.is_on("force"));
         let platform = &self.platform;
-        ensure!(
-            platform.is_concrete() || self.selector.exact().is_none(),
-            "an exact version needs one --os and --arch"
-        );
+        let is_range = self.selector.exact().is_none();
+        ensure!(platform.is_concrete() || is_range, "an exact version needs one --os and --arch");
         match (installed, self.available().into_iter().next()) {
             (Some(installed), Some(newer)) if self.selector.wants_latest && newer.version > installed.version => {
                 Ok(newer)

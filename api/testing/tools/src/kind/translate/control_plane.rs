@@ -146,10 +146,8 @@ impl ControlPlane<'_> {
                 if found.is_none() {
                     self.refusals.add(IP_FAMILY, IPV4_FIRST);
                 }
-                ensure!(
-                    self.file.ipv6.insert(target, text.into()).is_none(),
-                    "invalid {field}: it has two IPv6 ranges"
-                );
+                let earlier = self.file.ipv6.insert(target, text.into());
+                ensure!(earlier.is_none(), "invalid {field}: it has two IPv6 ranges");
             } else {
                 ensure!(found.replace(range.trunc().to_string()).is_none(), "invalid {field}: it has two IPv4 ranges");
             }

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use http::{HeaderMap, Method, StatusCode, header};
+use http::request::Parts;
+use http::{HeaderMap, StatusCode, header};
 use kelson_kube::User;
 use kelson_objects::Object;
 use kelson_objects::authentication::{TokenReview, UserInfo};
@@ -66,18 +67,13 @@ impl Access {
     ///
     /// # Errors
     /// The status of the response.
-    pub async fn check(
-        &self,
-        certificate: Option<Arc<User>>,
-        method: &Method,
-        path: &str,
-        headers: &HeaderMap,
-    ) -> Result<(), StatusCode> {
+    pub async fn check(&self, certificate: Option<Arc<User>>, request: &Parts) -> Result<(), StatusCode> {
+        let path = request.uri.path();
         let user = match certificate {
             Some(user) => {
                 json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra}).into()
             }
-            None => self.authenticate(headers).await?,
+            None => self.authenticate(&request.headers).await?,
         };
         let covers = |open: &String| open.strip_suffix('*').map_or(open == path, |prefix| path.starts_with(prefix));
         if user.groups().contains("system:masters") || self.open_paths.iter().any(covers) {
@@ -85,7 +81,7 @@ impl Access {
         }
         let spec = json!({
             "user": user.username(), "uid": user.uid(), "groups": user.groups(), "extra": user.extra(),
-            "nonResourceAttributes": {"path": path, "verb": method.as_str().to_ascii_lowercase()},
+            "nonResourceAttributes": {"path": path, "verb": request.method.as_str().to_ascii_lowercase()},
         });
         let client = self.authorization.as_ref().ok_or(StatusCode::FORBIDDEN)?;
         let review = ask(client, &ACCESS_REVIEWS, spec).await.unwrap_or_default();

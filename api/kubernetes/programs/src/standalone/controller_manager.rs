@@ -36,16 +36,6 @@ const SIGNERS: [(&str, &str); 4] = [
     ("legacy-unknown", "kubernetes.io/legacy-unknown"),
 ];
 
-/// The gates that are also fields of [`Config`].
-const SETTING_GATES: [&str; 6] = [
-    "ClusterTrustBundle",
-    "JobManagedBy",
-    "JobPodReplacementPolicy",
-    "PodCertificateRequest",
-    "PodDeletionCost",
-    "StorageVersionMigrator",
-];
-
 /// Runs until a signal, or until the lease is lost.
 pub async fn run(values: &FlagValues) -> Result<()> {
     let gates = features::from_flags(values, is_controller_gate)?;
@@ -91,21 +81,13 @@ pub(super) fn settings(values: &FlagValues) -> Result<Config> {
     let at_least_zero = |flag: &str| usize::try_from(values.number(flag)).unwrap_or(0);
     let gates = values.pairs("feature-gates");
     let is_on = |gate: &str| gates.get(gate).is_none_or(|value| parse_bool(value) == Some(true));
-    let [
-        cluster_trust_bundle,
-        job_managed_by,
-        job_pod_replacement_policy,
-        pod_certificate_request,
-        pod_deletion_cost,
-        storage_version_migrator,
-    ] = SETTING_GATES.map(is_on);
     Ok(Config {
-        cluster_trust_bundle,
-        job_managed_by,
-        job_pod_replacement_policy,
-        pod_certificate_request,
-        pod_deletion_cost,
-        storage_version_migrator,
+        cluster_trust_bundle: is_on("ClusterTrustBundle"),
+        job_managed_by: is_on("JobManagedBy"),
+        job_pod_replacement_policy: is_on("JobPodReplacementPolicy"),
+        pod_certificate_request: is_on("PodCertificateRequest"),
+        pod_deletion_cost: is_on("PodDeletionCost"),
+        storage_version_migrator: is_on("StorageVersionMigrator"),
         pod_certificate_request_lifetime: values.duration("pod-certificate-request-lifetime"),
         controllers: selection(values)?,
         workers: workers(values)?,

@@ -7,7 +7,6 @@ mod controller_manager;
 mod embedded;
 mod features;
 mod pages;
-mod readiness;
 mod scheduler;
 mod serving;
 mod shared_flags;

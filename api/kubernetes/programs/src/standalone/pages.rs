@@ -1,6 +1,7 @@
-//! `/flagz`, `/statusz` and `/configz`.
+//! `/flagz`, `/statusz` and `/configz`; for kube-scheduler also `/readyz` and the single checks of its health pages.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -10,10 +11,12 @@ use kelson_generic::zpages::{Component, NOT_ACCEPTABLE};
 use kelson_kube::{FeatureGates, Gate};
 use serde_json::Value;
 
-use super::readiness::{self, Readiness};
 use crate::flags::values::FlagValues;
 
 const PATHS: &[&str] = &["/configz", "/flagz", "/healthz", "/livez", "/metrics", "/readyz"];
+
+/// Whether the scheduler has read the cluster, or waits as a candidate.
+pub type Readiness = Arc<dyn Fn() -> bool + Send + Sync>;
 
 /// What a program says of itself.
 pub struct Pages {
@@ -61,7 +64,7 @@ impl Pages {
                 response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
                 Some(response)
             }
-            (&Method::GET, path) => return readiness::answer(path, self.readiness.as_ref()?()),
+            (&Method::GET, path) => return health(path, self.readiness.as_ref()?()),
             _ => return None,
         };
         Some(page.unwrap_or_else(|| {
@@ -70,4 +73,22 @@ impl Pages {
             refusal
         }))
     }
+}
+
+/// The response to a GET of a health page. `None` if the usual one applies.
+fn health(path: &str, is_ready: bool) -> Option<Response<Bytes>> {
+    let failure = match path {
+        "/readyz" if !is_ready => {
+            "[-]sched-handler-sync failed: reason withheld\n[+]shutdown ok\nreadyz check failed\n"
+        }
+        "/readyz/sched-handler-sync" if !is_ready => "internal server error: handlers are not fully synchronized\n",
+        // The port closes at the start of a shutdown.
+        "/readyz/sched-handler-sync" | "/readyz/shutdown" | "/livez/ping" | "/healthz/ping" => {
+            return Some(Response::new("ok".into()));
+        }
+        _ => return None,
+    };
+    let mut response = Response::new(Bytes::from(failure));
+    *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
+    Some(response)
 }

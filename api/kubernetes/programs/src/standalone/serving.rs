@@ -105,12 +105,10 @@ async fn connection(stream: TcpStream, client: Client, routes: Arc<Routes>) {
         let client = client.clone();
         let (request, _) = request.into_parts();
         Box::pin(async move {
-            let method = &request.method;
-            let path = request.uri.path();
-            match routes.access.check(user, method, path, &request.headers).await {
+            match routes.access.check(user, &request).await {
                 Ok(()) => match routes.pages.answer(&request) {
                     Some(page) => page.map(full),
-                    None => client.answer(method, path, &routes.metrics).await,
+                    None => client.answer(&request.method, request.uri.path(), &routes.metrics).await,
                 },
                 Err(status) => {
                     let mut response = Response::new(full(format!("{status}\n")));

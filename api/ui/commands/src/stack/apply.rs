@@ -48,7 +48,7 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
             }
         }
         let gvr = KINDS.iter().find(|gvr| gvr.kind == kind).with_context(|| format!("unknown kind {kind}"))?;
-        match apply(client, gvr, name, object).await {
+        match apply(client, gvr, name, object.json()).await {
             Ok(done) => println!("{}/{called} {done}", kind.to_lowercase()),
             Err(error) if is_unserved(client, gvr, name, &error).await => {
                 eprintln!("{}/{called} left out: the cluster has no {}", kind.to_lowercase(), gvr.resource);
@@ -81,12 +81,8 @@ async fn is_unserved(client: &Client, gvr: &Gvr, namespace: &str, error: &ApiErr
 }
 
 /// Creates an object, or changes what differs from the last time. Returns what was done.
-async fn apply(
-    client: &Client,
-    gvr: &Gvr,
-    namespace: &str,
-    object: &PartialObjectMetadata,
-) -> Result<&'static str, ApiError> {
+async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Result<&'static str, ApiError> {
+    let object = PartialObjectMetadata::of(object);
     let name = object.metadata().name();
     let mut applied = object.clone();
     applied.metadata_mut().annotations_mut().insert(APPLIED, object.json().to_string());

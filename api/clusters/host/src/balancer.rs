@@ -40,6 +40,9 @@ const CHECK: Duration = Duration::from_secs(3);
 /// Failed checks in a row until an API server counts as down.
 const FAILURES: usize = 2;
 
+/// The authorized ranges of a cluster, which can change while its port is open.
+pub(crate) type LiveRanges = watch::Receiver<AuthorizedRanges>;
+
 /// One API server.
 struct Backend {
     port: u16,
@@ -162,7 +165,7 @@ impl Balancer {
     ///
     /// # Errors
     /// If the port is taken.
-    pub async fn start(port: u16, ranges: watch::Receiver<AuthorizedRanges>) -> Result<Balancer> {
+    pub async fn start(port: u16, ranges: LiveRanges) -> Result<Balancer> {
         Balancer::start_at(Ipv4Addr::LOCALHOST, port, ranges).await
     }
 
@@ -170,7 +173,7 @@ impl Balancer {
     ///
     /// # Errors
     /// If the port is taken, or the machine lacks the address.
-    pub async fn start_at(address: Ipv4Addr, port: u16, ranges: watch::Receiver<AuthorizedRanges>) -> Result<Balancer> {
+    pub async fn start_at(address: Ipv4Addr, port: u16, ranges: LiveRanges) -> Result<Balancer> {
         let has_loopback = address.is_unspecified() || address == Ipv4Addr::LOCALHOST;
         let mut listeners = Vec::new();
         for ip in std::iter::once(address).chain((!has_loopback).then_some(Ipv4Addr::LOCALHOST)) {
@@ -228,7 +231,7 @@ impl Balancer {
 }
 
 /// Completes when the ranges do not allow `address`; never without ranges.
-async fn excluded(ranges: Option<watch::Receiver<AuthorizedRanges>>, address: IpAddr) {
+async fn excluded(ranges: Option<LiveRanges>, address: IpAddr) {
     match ranges {
         // An error means that the cluster is deleted.
         Some(mut ranges) => drop(ranges.wait_for(|ranges| !ranges.allows(address)).await),
@@ -236,12 +239,7 @@ async fn excluded(ranges: Option<watch::Receiver<AuthorizedRanges>>, address: Ip
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    backends: Arc<Backends>,
-    clients: Arc<Clients>,
-    ranges: Option<watch::Receiver<AuthorizedRanges>>,
-) {
+async fn accept(listener: TcpListener, backends: Arc<Backends>, clients: Arc<Clients>, ranges: Option<LiveRanges>) {
     let handle = |client, from: SocketAddr| {
         let backends = backends.clone();
         let clients = clients.clone();

@@ -1,5 +1,6 @@
 //! Creates a cluster that is ready for tests, for `kelson cluster create` and `kind`.
 
+use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -119,7 +120,7 @@ impl Creation {
         let mut progress = Progress::new("nodes", nodes);
         let created = tokio::select! {
             created = clusters.create_for_tests(name, &self.document, &self.profile) => created,
-            never = count_nodes(clusters, name, nodes, &mut progress) => match never {},
+            never = self.count_nodes(clusters, nodes, &mut progress) => match never {},
         };
         progress.finish();
         created?;
@@ -137,6 +138,18 @@ impl Creation {
             );
         }
         Ok(ready_line(clusters, name, self.begun, self.kubeconfig.as_deref()))
+    }
+
+    /// Shows the number of registered nodes. Errors are those of a control plane that does not run yet.
+    async fn count_nodes(&self, clusters: &Clusters<'_>, total: u64, progress: &mut Progress) -> Infallible {
+        loop {
+            tokio::time::sleep(COUNT_INTERVAL + COUNT_INTERVAL_PER_NODE * u32::try_from(total).unwrap_or(0)).await;
+            if let Ok(access) = clusters.access(&self.name).await
+                && let Ok(count) = access.node_count().await
+            {
+                progress.set(count.min(total));
+            }
+        }
     }
 
     /// The region would retry a port that is taken for half a minute.
@@ -174,22 +187,5 @@ pub fn ready_line(clusters: &Clusters<'_>, name: &str, begun: Instant, kubeconfi
     match kubeconfig {
         Some(file) => format!("{ready}; it is the current context in {}", file.display()),
         None => format!("{ready}; reach it with: {}", clusters.command(&format!("credentials {name}"))),
-    }
-}
-
-/// Shows the number of registered nodes. Errors are those of a control plane that does not run yet.
-async fn count_nodes(
-    clusters: &Clusters<'_>,
-    name: &str,
-    total: u64,
-    progress: &mut Progress,
-) -> std::convert::Infallible {
-    loop {
-        tokio::time::sleep(COUNT_INTERVAL + COUNT_INTERVAL_PER_NODE * u32::try_from(total).unwrap_or(0)).await;
-        if let Ok(access) = clusters.access(name).await
-            && let Ok(count) = access.node_count().await
-        {
-            progress.set(count.min(total));
-        }
     }
 }

@@ -8,15 +8,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use futures_util::future::join_all;
-use kelson_clusters::cluster::AuthorizedRanges;
 use kelson_clusters::region::{self, ControlPlane};
 use kelson_clusters::test_cluster::TestProfile;
 use kelson_common::failpoint;
 use kelson_wire::kube::Kubeconfig;
-use tokio::sync::watch;
 
 use super::service::Service;
-use crate::balancer::Balancer;
+use crate::balancer::{Balancer, LiveRanges};
 use crate::files::{INTERNAL_KUBECONFIG, NODES_KUBECONFIG, secret_file};
 use crate::member_list::{Member, MemberList};
 use crate::processes::control_plane::{self, Settings};
@@ -59,12 +57,7 @@ impl Members {
     ///
     /// # Errors
     /// If the port is taken or the folder cannot be used.
-    pub async fn open(
-        folder: &Path,
-        profile: &TestProfile,
-        port: u16,
-        ranges: watch::Receiver<AuthorizedRanges>,
-    ) -> Result<Members> {
+    pub async fn open(folder: &Path, profile: &TestProfile, port: u16, ranges: LiveRanges) -> Result<Members> {
         std::fs::create_dir_all(folder).with_context(|| format!("cannot use {}", folder.display()))?;
         let list = MemberList { port, ..MemberList::load(folder)? };
         let address = profile.api_server_address.unwrap_or(Ipv4Addr::LOCALHOST);

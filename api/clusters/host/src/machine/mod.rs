@@ -11,7 +11,7 @@ mod test_clusters;
 use std::collections::HashMap;
 use std::io::Write;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -137,56 +137,53 @@ impl Machine {
         self.folder.join(uid)
     }
 
+    async fn start_members(&self, wanted: &ControlPlane) -> Result<Credentials> {
+        let running = self.cluster(&wanted.uid);
+        let folder = self.folder(&wanted.uid);
+        let ranges = self.ranges(&wanted.uid).subscribe();
+        let profile = self.profile(&wanted.uid);
+        let mut processes = running.processes.lock().await;
+        let known = running.credentials.lock().clone();
+        if let Some(credentials) = known.filter(|_| processes.control_plane.as_ref() == Some(wanted)) {
+            return Ok(credentials);
+        }
+        if let Some(rotation) = StagedRotation::prepare(&folder, wanted, &profile).await? {
+            if rotation.replaces_certificates {
+                // No process can go on with the old certificates.
+                *running.credentials.lock() = None;
+                processes.stop().await;
+            }
+            rotation.commit(&folder)?;
+        }
+        let processes = &mut *processes;
+        // The process of the simulated nodes has the range of pods as an argument.
+        let has_new_range = processes.control_plane.as_ref().is_some_and(|old| old.pod_cidr != wanted.pod_cidr);
+        if let Some(nodes) = processes.nodes.take_if(|_| has_new_range) {
+            nodes.stop().await;
+        }
+        let members = match &mut processes.members {
+            Some(members) => members,
+            none => none.insert(Members::open(&folder, &profile, wanted.address.port, ranges).await?),
+        };
+        // Kubelets keep their addresses while running members are replaced.
+        if !members.are_running() && processes.nodes.is_none() && processes.node_start.is_none() {
+            processes.node_start = Some(NodeStart::begin(&folder)?);
+        }
+        *running.clients.lock() = Arc::downgrade(members.balancer().clients());
+        processes.control_plane = None;
+        // Those that run go on after a failure.
+        let credentials = members.run(wanted, &profile, || self.ports.take()).await?;
+        processes.control_plane = Some(wanted.clone());
+        *running.credentials.lock() = Some(credentials.clone());
+        running.has_slept.store(false, std::sync::atomic::Ordering::Relaxed);
+        Ok(credentials)
+    }
+
     /// Ends all processes in order.
     pub async fn shutdown(&self) {
         let all: Vec<String> = self.clusters.lock().keys().cloned().collect();
         futures_util::future::join_all(all.iter().map(|uid| self.stop(uid))).await;
     }
-}
-
-async fn start(
-    folder: &Path,
-    running: &Running,
-    wanted: &ControlPlane,
-    profile: &TestProfile,
-    ports: &Ports,
-    ranges: watch::Receiver<AuthorizedRanges>,
-) -> Result<Credentials> {
-    let mut processes = running.processes.lock().await;
-    let known = running.credentials.lock().clone();
-    if let Some(credentials) = known.filter(|_| processes.control_plane.as_ref() == Some(wanted)) {
-        return Ok(credentials);
-    }
-    if let Some(rotation) = StagedRotation::prepare(folder, wanted, profile).await? {
-        if rotation.replaces_certificates {
-            // No process can go on with the old certificates.
-            *running.credentials.lock() = None;
-            processes.stop().await;
-        }
-        rotation.commit(folder)?;
-    }
-    let processes = &mut *processes;
-    // The process of the simulated nodes has the range of pods as an argument.
-    let has_new_range = processes.control_plane.as_ref().is_some_and(|old| old.pod_cidr != wanted.pod_cidr);
-    if let Some(nodes) = processes.nodes.take_if(|_| has_new_range) {
-        nodes.stop().await;
-    }
-    let members = match &mut processes.members {
-        Some(members) => members,
-        none => none.insert(Members::open(folder, profile, wanted.address.port, ranges).await?),
-    };
-    // Kubelets keep their addresses while running members are replaced.
-    if !members.are_running() && processes.nodes.is_none() && processes.node_start.is_none() {
-        processes.node_start = Some(NodeStart::begin(folder)?);
-    }
-    *running.clients.lock() = Arc::downgrade(members.balancer().clients());
-    processes.control_plane = None;
-    // Those that run go on after a failure.
-    let credentials = members.run(wanted, profile, || ports.take()).await?;
-    processes.control_plane = Some(wanted.clone());
-    *running.credentials.lock() = Some(credentials.clone());
-    running.has_slept.store(false, std::sync::atomic::Ordering::Relaxed);
-    Ok(credentials)
 }
 
 impl Processes {
@@ -226,11 +223,7 @@ impl Host for Machine {
     }
 
     async fn start(&self, control_plane: &ControlPlane) -> Result<Kubeconfig, HostError> {
-        let running = self.cluster(&control_plane.uid);
-        let folder = self.folder(&control_plane.uid);
-        let ranges = self.ranges(&control_plane.uid).subscribe();
-        let profile = self.profile(&control_plane.uid);
-        Ok(start(&folder, &running, control_plane, &profile, &self.ports, ranges).await.map_err(failed)?.internal)
+        Ok(self.start_members(control_plane).await.map_err(failed)?.internal)
     }
 
     fn credentials(&self, uid: &str) -> Option<Kubeconfig> {

@@ -10,6 +10,8 @@ use crate::resource::documents::Properties;
 
 /// `GET .../locations/<location>/<path>`: versions and operations.
 pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
+    let missing = |id: &str| ArmError::new(404, "OperationNotFound", format!("The operation {id} was not found."));
+    let find = |id: &str| region.operations.get(id).ok_or_else(|| missing(id));
     match path {
         ["kubernetesversions"] => Ok(Reply::ok(version::document())),
         ["meshrevisionprofiles", ..] => {
@@ -18,13 +20,13 @@ pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
         }
         ["operations"] => Ok(operations(region)),
         ["operations", id] => {
-            let operation = region.operations.get(id).ok_or_else(|| no_operation(id))?;
+            let operation = find(id)?;
             let path = format!("{}/operations/{id}", operations_path(region, "global"));
             let reply = Reply::ok(operation.document(id, &path));
             Ok(if operation.status == OperationStatus::InProgress { reply.with_retry() } else { reply })
         }
         ["operationresults", id] => {
-            let operation = region.operations.get(id).ok_or_else(|| no_operation(id))?;
+            let operation = find(id)?;
             match (&operation.error, operation.status, &operation.target) {
                 (_, OperationStatus::InProgress, _) => Ok(Reply::empty(202).with_retry()),
                 (Some(error), ..) => Err(error.clone()),
@@ -58,8 +60,4 @@ fn operations(region: &Region) -> Reply {
         Some(document)
     });
     Reply::list(documents.collect())
-}
-
-fn no_operation(id: &str) -> ArmError {
-    ArmError::new(404, "OperationNotFound", format!("The operation {id} was not found."))
 }

@@ -21,8 +21,9 @@ const GROUPS: &str = "Microsoft.Resources/subscriptions/resourceGroups";
 const VOLATILE: [&str; 3] = ["eTag", "provisioningState", "apiVersion"];
 
 /// The predictions so far.
-#[derive(Default)]
-pub struct Preview {
+pub struct Preview<'a> {
+    region: &'a Region,
+    caller: &'a Caller,
     changes: Vec<Value>,
     /// Ids of what could not be evaluated.
     skipped: Vec<String>,
@@ -32,7 +33,12 @@ pub struct Preview {
     clusters: HashMap<String, Option<Cluster>>,
 }
 
-impl Preview {
+impl<'a> Preview<'a> {
+    pub fn new(region: &'a Region, caller: &'a Caller) -> Preview<'a> {
+        let (changes, skipped, documents, clusters) = Default::default();
+        Preview { region, caller, changes, skipped, documents, clusters }
+    }
+
     /// The document of a resource after the deployment, if the template has that resource.
     pub fn predicted(&self, id: &str) -> Option<Option<Value>> {
         self.documents.get(id).cloned()
@@ -61,14 +67,7 @@ impl Preview {
     ///
     /// # Errors
     /// `InvalidTemplateDeployment` if the request would be refused, or its own error if the caller lacks a right.
-    pub fn put(
-        &mut self,
-        region: &Region,
-        caller: &Caller,
-        instance: &Instance,
-        before: Option<&Value>,
-        body: &Body,
-    ) -> ArmResult<()> {
+    pub fn put(&mut self, instance: &Instance, before: Option<&Value>, body: &Body) -> ArmResult<()> {
         let id = ResourceId::parse(&instance.id).unwrap_or_default();
         let key = id.text.to_lowercase();
         if is_in_group(&id, CLUSTERS) {
@@ -76,7 +75,7 @@ impl Preview {
         }
         let mut request = body.value.clone();
         crate::resource::respell(&id, &mut request);
-        let predicted = if body.is_open { Ok(None) } else { self.predict(region, caller, &id, before, &request) };
+        let predicted = if body.is_open { Ok(None) } else { self.predict(&id, before, &request) };
         let predicted = predicted.map_err(|error| {
             if error.status == 403 {
                 return error;
@@ -112,14 +111,8 @@ impl Preview {
     }
 
     /// `None` for a pool whose cluster cannot be predicted.
-    fn predict(
-        &mut self,
-        region: &Region,
-        caller: &Caller,
-        id: &ResourceId,
-        before: Option<&Value>,
-        body: &Value,
-    ) -> ArmResult<Option<Value>> {
+    fn predict(&mut self, id: &ResourceId, before: Option<&Value>, body: &Value) -> ArmResult<Option<Value>> {
+        let Preview { region, caller, .. } = *self;
         let group = id.group.clone().unwrap_or_default();
         let key = format!("{group}/{}", id.names[0]).to_lowercase();
         // A caller that may not read a resource does not see it here either.
@@ -190,7 +183,7 @@ fn compare(path: &str, before: &Value, after: &Value, delta: &mut Vec<Value>) {
 }
 
 /// A mistake in the template is a result of `whatIf`, and no failure of that request.
-pub fn what_if_document(preview: Preview, properties: &Value, result: ArmResult<()>) -> Value {
+pub fn what_if_document(preview: Preview<'_>, properties: &Value, result: ArmResult<()>) -> Value {
     if let Err(error) = result {
         return json!({"status": "Failed", "error": error.detail()});
     }

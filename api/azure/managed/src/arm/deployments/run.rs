@@ -88,7 +88,7 @@ pub struct Run<'a> {
     region: &'a Arc<Region>,
     caller: &'a Caller,
     /// `None` in the deployment itself.
-    preview: Option<Preview>,
+    preview: Option<Preview<'a>>,
     budget: Budget,
     /// The deployments that are running, outermost first.
     records: Vec<Record>,
@@ -105,7 +105,7 @@ impl<'a> Run<'a> {
     }
 
     pub fn preview(region: &'a Arc<Region>, caller: &'a Caller) -> Run<'a> {
-        Run { preview: Some(Preview::default()), ..Run::real(region, caller) }
+        Run { preview: Some(Preview::new(region, caller)), ..Run::real(region, caller) }
     }
 
     /// The response to `validate`.
@@ -119,7 +119,7 @@ impl<'a> Run<'a> {
 
     /// The response to `whatIf`.
     pub fn what_if(self, properties: &Value, result: ArmResult<()>) -> Value {
-        what_if_document(self.preview.unwrap_or_default(), properties, result)
+        what_if_document(self.preview.unwrap_or_else(|| Preview::new(self.region, self.caller)), properties, result)
     }
 
     /// Runs a deployment whose record has begun, and notes its end.
@@ -272,7 +272,7 @@ impl<'a> Run<'a> {
         } else {
             let before = self.send(Method::GET, &id.text, &Value::Null).await.ok();
             if let Some(preview) = &mut self.preview {
-                preview.put(self.region, self.caller, instance, before.as_ref(), &body)?;
+                preview.put(instance, before.as_ref(), &body)?;
             }
         }
         Ok(vec![id.text.clone()])

@@ -67,12 +67,9 @@ pub async fn metrics(region: &Region) -> Reply {
     writer.describe(METRIC, Kind::Gauge, "Whether a background task of a cluster succeeds.");
     for ((_, cluster), tasks) in clusters.iter().zip(results) {
         for (task, error) in tasks {
+            let Cluster { group, name, .. } = &**cluster;
             let value = u8::from(error.is_none());
-            writer.sample(
-                METRIC,
-                &[("group", &cluster.group), ("cluster", &cluster.name), ("task", &task.name())],
-                value,
-            );
+            writer.sample(METRIC, &[("group", group), ("cluster", name), ("task", &task.name())], value);
         }
     }
     Reply::metrics(text)

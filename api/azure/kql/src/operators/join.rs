@@ -31,14 +31,8 @@ struct Join<'r> {
     kept: Vec<usize>,
 }
 
-impl<'a> QueryRun<'a> {
-    pub fn join<'r>(
-        &'r self,
-        kind: JoinKind,
-        right: &Query,
-        on: &[(Expr, Expr)],
-        plan: &mut QueryPlan<'r>,
-    ) -> Result<()> {
+impl<'r> QueryRun<'r> {
+    pub fn join(&'r self, kind: JoinKind, right: &Query, on: &[(Expr, Expr)], plan: &mut QueryPlan<'r>) -> Result<()> {
         let right = self.plan(right)?;
         plan.nested_depth += right.depth();
         let mut left_keys = Vec::new();

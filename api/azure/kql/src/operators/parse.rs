@@ -27,14 +27,8 @@ struct Parse {
     width: usize,
 }
 
-impl<'a> QueryRun<'a> {
-    pub fn parse_columns<'r>(
-        &'r self,
-        expr: &Expr,
-        parts: &[ParsePart],
-        keeps_all: bool,
-        plan: &mut QueryPlan<'r>,
-    ) -> Result<()> {
+impl QueryRun<'_> {
+    pub fn parse_columns(&self, expr: &Expr, parts: &[ParsePart], keeps_all: bool, plan: &mut QueryPlan) -> Result<()> {
         let text = self.compile(expr, &scope(plan))?.expr;
         let mut placed = Vec::new();
         for part in parts {

@@ -112,9 +112,9 @@ impl Catalogue {
             Err(error) => Err(unreadable(name, error.to_string())),
         };
 
-        let sizes = size::read_sizes(&CsvTable::read(SIZES, &content(SIZES)?, size::SIZE_COLUMNS)?)?;
+        let mut sizes = size::read_sizes(&CsvTable::read(SIZES, &content(SIZES)?, size::SIZE_COLUMNS)?)?;
         let ratios = CsvTable::read(RATIOS, &content(RATIOS)?, size::RATIO_COLUMNS)?;
-        let sizes = size::with_ratios(sizes, &ratios)?;
+        size::add_ratios(&mut sizes, &ratios)?;
         let prices = content(PRICES)?;
         let is_embedded = prices == embedded(PRICES);
         let prices = price::read_prices(&CsvTable::read(PRICES, &prices, price::PRICE_COLUMNS)?, &sizes, is_embedded)?;

@@ -118,10 +118,7 @@ fn read_size(record: &CsvRecord) -> Result<VmSize, CatalogueError> {
 }
 
 /// Adds the weights of reservations. Names of sizes that the catalogue lacks are allowed: the list is a public one.
-pub fn with_ratios(
-    mut sizes: BTreeMap<String, VmSize>,
-    table: &CsvTable,
-) -> Result<BTreeMap<String, VmSize>, CatalogueError> {
+pub fn add_ratios(sizes: &mut BTreeMap<String, VmSize>, table: &CsvTable) -> Result<(), CatalogueError> {
     for record in table.records() {
         let name = record.required("name")?.to_ascii_lowercase();
         let ratio = record.decimal("ratio", 2)?.and_then(|ratio| u32::try_from(ratio).ok()).filter(|ratio| *ratio > 0);
@@ -130,5 +127,5 @@ pub fn with_ratios(
             size.ratio = Some(ratio);
         }
     }
-    Ok(sizes)
+    Ok(())
 }

@@ -66,25 +66,15 @@ impl Region {
         let deleted = deleted.as_ref().filter(|record| record.key() == key).map(|record| record.vault().json());
         let before = before.or(deleted);
 
-        if let Some(before) = before.filter(|_| is_vault) {
-            self.authorize_permission_model(caller, id, resource, before)?;
+        let has_rbac = |vault: &Value| VaultProperties::of_resource(vault).enable_rbac_authorization();
+        if is_vault && before.is_some_and(|before| has_rbac(resource) != has_rbac(before)) {
+            self.authorize_permission_model(caller, id)?;
         }
         self.authorize_linked(caller, &id.text, linked_actions(id, resource, before.unwrap_or(&Value::Null)))
     }
 
     /// A writer of a vault can give itself an access policy, so the model changes only with the right to assign roles.
-    fn authorize_permission_model(
-        &self,
-        caller: &Caller,
-        id: &ResourceId,
-        vault: &Value,
-        before: &Value,
-    ) -> ArmResult<()> {
-        let has_rbac = |vault: &Value| VaultProperties::of_resource(vault).enable_rbac_authorization();
-        if has_rbac(vault) == has_rbac(before) {
-            return Ok(());
-        }
-
+    fn authorize_permission_model(&self, caller: &Caller, id: &ResourceId) -> ArmResult<()> {
         let action = "Microsoft.Authorization/roleAssignments/write";
         self.authorize(caller, &action.to_lowercase(), &id.text.to_lowercase()).map_err(|_| {
             let message = format!(

@@ -65,6 +65,14 @@ struct TaskGroups {
     health: TaskHealth,
 }
 
+/// What stays the same when the member starts again.
+#[derive(Clone, Copy)]
+struct Launch<'a> {
+    options: &'a Arc<ServerOptions>,
+    version: &'a VersionOptions,
+    stop: &'a CancellationToken,
+}
+
 /// Runs a server until `stop` or its removal. `on_ready` is called when it answers requests, and may start tasks that
 /// end before the API server. It is called again after a restart within the process, which follows a snapshot from the
 /// leader.
@@ -108,26 +116,22 @@ pub async fn run_with(
     let dir = &options.data_dir;
     let is_member = dir.member()?.is_some();
     let earlier_token = std::fs::read_to_string(dir.token()).ok().filter(|_| !is_member);
-    let ended = run_until_end(&options, &version, &stop, &mut on_ready).await;
+    let ended = run_until_end(Launch { options: &options, version: &version, stop: &stop }, &mut on_ready).await;
     let restored = earlier_token.filter(|_| matches!(dir.member(), Ok(None))).map(|token| write(&dir.token(), &token));
     ended.and(restored.unwrap_or(Ok(())))
 }
 
 /// Runs the member, and again after a snapshot from the leader.
-async fn run_until_end(
-    options: &Arc<ServerOptions>,
-    version: &VersionOptions,
-    stop: &CancellationToken,
-    on_ready: &mut impl FnMut(&RunningServer, &mut Tasks),
-) -> Result<()> {
+async fn run_until_end(launch: Launch<'_>, on_ready: &mut impl FnMut(&RunningServer, &mut Tasks)) -> Result<()> {
+    let options = launch.options;
     let mut has_served = false;
     loop {
         let listener = member::listen(options, options.peer_port, "--peer-port").await?;
         let (mut record, is_resumed) = match options.data_dir.member()? {
             Some(record) => (record, true),
-            None => (enroll(options, version, stop).await?, false),
+            None => (enroll(launch).await?, false),
         };
-        let checked = if is_resumed { resume(options, version, &record).await } else { Ok(()) };
+        let checked = if is_resumed { resume(launch, &record).await } else { Ok(()) };
         // A server that has got its vote needs its store to return it.
         if checked.is_err() && join::withdraw(options, record.id).await.is_ok() {
             return checked.and(options.data_dir.forget_cluster());
@@ -136,7 +140,7 @@ async fn run_until_end(
             has_served = true;
             on_ready(server, tasks);
         };
-        let ended = run_member(options, version, &mut record, checked, listener, stop, &mut announce).await;
+        let ended = run_member(launch, &mut record, checked, listener, &mut announce).await;
         match ended.as_ref().err().and_then(|error| error.downcast_ref()) {
             Some(Error::Replaced) => tracing::info!("the store starts again, from a snapshot of the leader"),
             // The leader has given up on an earlier attempt.
@@ -161,11 +165,7 @@ async fn run_until_end(
 ///
 /// Boxed, so that only this crate compiles it.
 #[inline(never)]
-fn enroll<'a>(
-    options: &'a ServerOptions,
-    version: &'a VersionOptions,
-    stop: &'a CancellationToken,
-) -> BoxFuture<'a, Result<MemberRecord>> {
+fn enroll(Launch { options, version, stop }: Launch<'_>) -> BoxFuture<'_, Result<MemberRecord>> {
     Box::pin(async move {
         options.data_dir.check_unused()?;
         match &options.join {
@@ -179,11 +179,7 @@ fn enroll<'a>(
 ///
 /// Boxed, so that only this crate compiles it.
 #[inline(never)]
-fn resume<'a>(
-    options: &'a ServerOptions,
-    version: &'a VersionOptions,
-    record: &'a MemberRecord,
-) -> BoxFuture<'a, Result<()>> {
+fn resume<'a>(Launch { options, version, .. }: Launch<'a>, record: &'a MemberRecord) -> BoxFuture<'a, Result<()>> {
     Box::pin(async move {
         options.data_dir.delete_imported_ca();
         if record.is_joining { join::check_resumed(options, version).await } else { Ok(()) }
@@ -206,14 +202,13 @@ fn undo_join<'a>(options: &'a ServerOptions, record: &'a MemberRecord, ended: Re
 
 /// Runs the server from the opening of its store to its closing. If `checked` is an error, it only leaves its cluster.
 async fn run_member(
-    options: &Arc<ServerOptions>,
-    version: &VersionOptions,
+    launch: Launch<'_>,
     record: &mut MemberRecord,
     checked: Result<()>,
     listener: TcpListener,
-    stop: &CancellationToken,
     on_ready: &mut impl FnMut(&RunningServer, &mut Tasks),
 ) -> Result<()> {
+    let Launch { options, stop, .. } = launch;
     options.data_dir.check_store(record)?;
     relocation::check_not_copied(options, record).await?;
     let keys = Arc::new(options.data_dir.keys()?);
@@ -232,7 +227,7 @@ async fn run_member(
     start_until_stopped(&mut tasks.keys, "certificates", renewing);
     let serving = async {
         checked?;
-        let context = start_serving(options, version, record, &node, &records, credentials, &mut tasks).await?;
+        let context = start_serving(launch, record, &node, &records, credentials, &mut tasks).await?;
         on_ready(&RunningServer { admin: context.admin(), node: node.clone() }, &mut tasks.clients);
         let failure = tokio::select! {
             failure = tasks.clients.failed() => failure,
@@ -262,8 +257,7 @@ async fn run_member(
 /// Starts all parts that need the store. Boxed, so that only this crate compiles them: the caller is generic.
 #[inline(never)]
 fn start_serving<'a>(
-    options: &'a Arc<ServerOptions>,
-    version: &'a VersionOptions,
+    launch @ Launch { options, .. }: Launch<'a>,
     record: &'a mut MemberRecord,
     node: &'a Node,
     records: &'a Records,
@@ -274,11 +268,11 @@ fn start_serving<'a>(
         take_part(node, options, record).await?;
         load_keys(records).await;
         join::check_target(options, &records.known.borrow(), node.members().len())?;
-        change_disabled(records, options, version, record).await?;
+        change_disabled(launch, records, record).await?;
         start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
         start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
         start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
-        let context = start_api(options, version, record, node, records, credentials, tasks).await?;
+        let context = start_api(launch, record, node, records, credentials, tasks).await?;
         start_clients(&context, &mut tasks.clients)?;
         if record.is_joining {
             finish_join(options, record)?;
@@ -352,12 +346,8 @@ async fn load_keys(records: &Records) {
 }
 
 /// Writes a changed `--disable` to the store, if this server can start with it. The leader then deletes those parts.
-async fn change_disabled(
-    records: &Records,
-    options: &ServerOptions,
-    version: &VersionOptions,
-    record: &mut MemberRecord,
-) -> Result<()> {
+async fn change_disabled(launch: Launch<'_>, records: &Records, record: &mut MemberRecord) -> Result<()> {
+    let Launch { options, version, .. } = launch;
     if record.disabled == options.disabled {
         return Ok(());
     }
@@ -410,8 +400,7 @@ async fn start_gateway(records: &Records, config: kelson_kube::Config) -> Result
 
 /// Starts the API server with the current keys.
 async fn start_api(
-    options: &Arc<ServerOptions>,
-    version: &VersionOptions,
+    Launch { options, version, .. }: Launch<'_>,
     record: &MemberRecord,
     node: &Node,
     records: &Records,

@@ -234,11 +234,8 @@ impl BackupTask {
         self.ca_generation = keys.ca_generation;
 
         // The backup exists. Repeating it for a failure from here on would only fill the location.
-        let failure = self
-            .retain(read_back, last_attempt)
-            .await
-            .err()
-            .map(|error| format!("old backups are not deleted: {error:#}"));
+        let retained = self.retain(read_back, last_attempt).await;
+        let failure = retained.err().map(|error| format!("old backups are not deleted: {error:#}"));
         failure.iter().for_each(|failure| tracing::warn!("{failure}"));
         self.health.report("backup-retention", failure);
         Ok(self.latest.to_string())

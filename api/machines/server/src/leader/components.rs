@@ -50,10 +50,8 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
         Client::new(Arc::new(LeaderOnly { transport, node: context.node.clone() }), &user).with_field_manager(component)
     };
     let config = controllers_config(&context.options, keys);
-    tasks.start(
-        "controllers",
-        kelson_controllers::run_with(client(CONTROLLERS), config, context.features.controllers, tasks.token()),
-    );
+    let features = context.features.controllers;
+    tasks.start("controllers", kelson_controllers::run_with(client(CONTROLLERS), config, features, tasks.token()));
     let usual = kelson_kube::FeatureGates::new(context.features.api_server.emulated_minor(), &[].into());
     let published =
         context.scheduler.publish(context.admin(), ComponentFeatures::new(usual.unwrap_or_default()).scheduler);

@@ -29,10 +29,8 @@ pub async fn change(context: &ServerContext, user: &str, change: KeyChange) -> R
         KeyChange::RetireServiceAccountKeys { force } => {
             let holders = if force { Vec::new() } else { status::of(context, &keys).await?.holders };
             if !holders.is_empty() {
-                return Err(Refusal::conflict(format!(
-                    "no key is retired, because of {}: try again",
-                    holders.join(", ")
-                )));
+                let holders = holders.join(", ");
+                return Err(Refusal::conflict(format!("no key is retired, because of {holders}: try again")));
             }
             ("retirement of the earlier service account keys", keys.retire_account_keys())
         }

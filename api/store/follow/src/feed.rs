@@ -75,16 +75,8 @@ impl Feed {
         let watch =
             timeout(WATCH_TIMEOUT, source.transfer.watch(all)).await.map_err(|_| watch_ended("no response"))??;
         let scratch = scratch.to_owned();
-        Ok(Feed {
-            source,
-            scratch,
-            position,
-            watch,
-            received: VecDeque::new(),
-            round: None,
-            rereads_leases: false,
-            skips_auth: false,
-        })
+        let received = VecDeque::new();
+        Ok(Feed { source, scratch, position, watch, received, round: None, rereads_leases: false, skips_auth: false })
     }
 
     /// The position behind all delivered changes.

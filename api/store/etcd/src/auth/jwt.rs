@@ -109,11 +109,7 @@ impl Jwt {
             Key::Public(key) => token.is_signed_by(key),
             Key::Hmac(secret) => token.is_signed_with_secret(secret),
         };
-        if !is_signed {
-            return None;
-        }
-
-        Claims::parse(&token.claims::<Value>()?)
+        if is_signed { Claims::parse(&token.claims::<Value>()?) } else { None }
     }
 }
 

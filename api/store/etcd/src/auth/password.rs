@@ -48,11 +48,7 @@ impl Passwords {
 
     /// Returns whether the password matches the hash. A malformed hash matches no password.
     pub(super) async fn verify(&self, password: String, hash: Bytes) -> Result<bool, Status> {
-        self.run(move || {
-            let hash = std::str::from_utf8(&hash).unwrap_or_default();
-            bcrypt::verify(password, hash).unwrap_or(false)
-        })
-        .await
+        self.run(move || bcrypt::verify(password, str::from_utf8(&hash).unwrap_or_default()).unwrap_or(false)).await
     }
 
     /// Takes as long as [`Passwords::verify`], so that the response time does not reveal whether a user exists.

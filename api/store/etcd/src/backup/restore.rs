@@ -134,10 +134,7 @@ fn import_metadata(importer: &mut Importer, parts: &Parts) -> Result<(), Error> 
     });
     let permission = |permission: &schema::Permission| Permission {
         kind: permission.kind as i32,
-        range: KeyRange {
-            start: Bytes::copy_from_slice(&permission.key),
-            end: Bytes::copy_from_slice(&permission.range_end),
-        },
+        range: KeyRange { start: permission.key.clone().into(), end: permission.range_end.clone().into() },
     };
     let roles = parts.roles.iter().map(|role| {
         let permissions = role.permissions.iter().map(permission).collect();

@@ -33,8 +33,9 @@ use crate::grpc::http2_body::{BodySender, Http2Body};
 use crate::kv::SubmittedWrite;
 use crate::kv::streamed_range::RangeResult;
 use crate::listener::Serves;
+use crate::metrics::CallMetrics;
 use crate::router::is_grpc;
-use crate::{metrics, panics, rpc_errors};
+use crate::{panics, rpc_errors};
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     /// Opens a stream with the headers that were just decoded.
@@ -232,7 +233,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         id: u32,
         caller: Caller,
         message: Bytes,
-        metrics: metrics::CallMetrics,
+        metrics: CallMetrics,
         deadline: Option<Instant>,
     ) {
         let kv = &self.shared.router.kv_service;
@@ -252,13 +253,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    fn await_response(
-        &mut self,
-        id: u32,
-        answering: ResponseFuture,
-        metrics: metrics::CallMetrics,
-        deadline: Option<Instant>,
-    ) {
+    fn await_response(&mut self, id: u32, answering: ResponseFuture, metrics: CallMetrics, deadline: Option<Instant>) {
         let (task, abort) = Task::new(id, Work::Respond(answering));
         if let Some(stream) = self.streams.get_mut(&id) {
             stream.stage = Stage::Executing { metrics, deadline, abort };
@@ -295,7 +290,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         }
     }
 
-    fn respond_result(&mut self, id: u32, answer: Result<impl Message, Status>, metrics: metrics::CallMetrics) {
+    fn respond_result(&mut self, id: u32, answer: Result<impl Message, Status>, metrics: CallMetrics) {
         match answer {
             Ok(message) => self.respond_message(id, &message, metrics),
             Err(status) => self.respond(id, Err(status), metrics, None),

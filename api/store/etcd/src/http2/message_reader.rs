@@ -66,12 +66,8 @@ impl MessageReader {
         let [flag, length @ ..] = self.prefix;
         match flag {
             0 => {}
-            1 => {
-                return Err(Status::internal("grpc: compressed flag set with identity or empty encoding"));
-            }
-            flag => {
-                return Err(Status::internal(format!("grpc: received unexpected payload format {flag}")));
-            }
+            1 => return Err(Status::internal("grpc: compressed flag set with identity or empty encoding")),
+            flag => return Err(Status::internal(format!("grpc: received unexpected payload format {flag}"))),
         }
         let length = u32::from_be_bytes(length) as usize;
         if length > most {

@@ -155,11 +155,10 @@ impl OpHeaders {
             OpResponse::Put { prev_kv } => {
                 Response::ResponsePut(pb::PutResponse { header, prev_kv: prev_kv.map(key_value) })
             }
-            OpResponse::DeleteRange { deleted, prev_kvs } => Response::ResponseDeleteRange(pb::DeleteRangeResponse {
-                header,
-                deleted,
-                prev_kvs: key_values(prev_kvs),
-            }),
+            OpResponse::DeleteRange { deleted, prev_kvs } => {
+                let prev_kvs = key_values(prev_kvs);
+                Response::ResponseDeleteRange(pb::DeleteRangeResponse { header, deleted, prev_kvs })
+            }
             OpResponse::Txn(nested) => Response::ResponseTxn(pb::TxnResponse {
                 // Only the outermost transaction reports its revision.
                 header: part_header(0),

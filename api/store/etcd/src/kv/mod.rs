@@ -198,26 +198,14 @@ impl KvService {
     /// Returns the message where the put has to wait: this member does not know the token yet, or the quota is
     /// reached.
     pub(crate) fn submit_put(&self, caller: &Caller, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
-        self.submit(
-            caller,
-            message,
-            quota::put,
-            |request, length| self.prepare_put(request, length).map(Some),
-            inbox,
-            stream,
-        )
+        let prepare = |request, length| self.prepare_put(request, length).map(Some);
+        self.submit(caller, message, quota::put, prepare, inbox, stream)
     }
 
     /// [`KvService::submit_put`] for a deletion.
     pub(crate) fn submit_delete(&self, caller: &Caller, message: Bytes, inbox: &Arc<Inbox>, stream: u32) -> Submission {
-        self.submit(
-            caller,
-            message,
-            |_| 0,
-            |request, length| self.prepare_delete(request, length).map(Some),
-            inbox,
-            stream,
-        )
+        let prepare = |request, length| self.prepare_delete(request, length).map(Some);
+        self.submit(caller, message, |_| 0, prepare, inbox, stream)
     }
 
     /// [`KvService::submit_put`] for a transaction. One that only reads or returns many keys comes back, too.

@@ -88,10 +88,7 @@ async fn holds(reads: &ReadExecutor, compare: &Compare, revision: i64) -> Result
     let (_, answer) = reads.local(RangeRequest::whole(compare.range.clone(), revision)).await?;
     if answer.kvs.is_empty() {
         // A missing key has no value, and 0 for all other targets.
-        return Ok(match &compare.target {
-            CompareTarget::Value(_) => false,
-            _ => relates(&KeyValue::default(), compare),
-        });
+        return Ok(!matches!(compare.target, CompareTarget::Value(_)) && relates(&KeyValue::default(), compare));
     }
     Ok(answer.kvs.iter().all(|kv| relates(kv, compare)))
 }

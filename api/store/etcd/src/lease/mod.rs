@@ -190,10 +190,7 @@ impl Lease for LeaseService {
             }
         };
         self.context.permit_authenticated(&Caller::of(&request), check).await?;
-        let leases = reader.leases();
-        Ok(Response::new(LeaseLeasesResponse {
-            header: self.context.current_header(),
-            leases: leases.map(|lease| LeaseStatus { id: lease.id }).collect(),
-        }))
+        let leases = reader.leases().map(|lease| LeaseStatus { id: lease.id });
+        Ok(Response::new(LeaseLeasesResponse { header: self.context.current_header(), leases: leases.collect() }))
     }
 }

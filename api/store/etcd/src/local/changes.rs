@@ -59,17 +59,8 @@ impl LocalWatch {
         let id = progress_requests.next.fetch_add(1, Ordering::Relaxed);
         let answered = progress_requests.count.load(Ordering::SeqCst);
         let clock = Box::pin(tokio::time::sleep(PROGRESS));
-        Self {
-            watcher,
-            node,
-            size: BatchSize::default(),
-            progress_requests,
-            id,
-            answered,
-            wanted: None,
-            clock,
-            ended: false,
-        }
+        let size = BatchSize::default();
+        Self { watcher, node, size, progress_requests, id, answered, wanted: None, clock, ended: false }
     }
 
     /// Checks for progress requests, and registers `task` for further ones.

@@ -72,11 +72,8 @@ impl LocalStore {
     async fn guarded(&self, key: Bytes, expected: i64, write: Op) -> Result<Written, StoreError> {
         required(&key)?;
         let range = KeyRange { start: key, end: Bytes::new() };
-        let guard = Compare {
-            range: range.clone(),
-            result: CompareResult::Equal,
-            target: CompareTarget::ModRevision(expected),
-        };
+        let target = CompareTarget::ModRevision(expected);
+        let guard = Compare { range: range.clone(), result: CompareResult::Equal, target };
         let txn = Txn { compares: vec![guard], success: vec![write], failure: vec![Op::Range(newest(range))] };
         let failed = |error: Error| match error {
             Error::TooManyRequests => self.refused(error),

@@ -84,13 +84,9 @@ pub(super) async fn keys(source: &Source, reader: &Reader, keys: &[Bytes]) -> Re
 }
 
 fn expect_equal(ours: Vec<KeyValue>, theirs: &[mvccpb::KeyValue], revision: i64) -> Result<()> {
-    let convert = |KeyValue { key, value, create_revision, mod_revision, version, lease }| mvccpb::KeyValue {
-        key,
-        value,
-        create_revision,
-        mod_revision,
-        version,
-        lease,
+    let convert = |kv: KeyValue| {
+        let KeyValue { key, value, create_revision, mod_revision, version, lease } = kv;
+        mvccpb::KeyValue { key, value, create_revision, mod_revision, version, lease }
     };
     let ours: Vec<_> = ours.into_iter().map(convert).collect();
     let equal = ours.iter().zip(theirs).take_while(|(ours, theirs)| ours == theirs).count();

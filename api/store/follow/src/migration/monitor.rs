@@ -82,11 +82,8 @@ impl Extension for Monitor {
 
     fn write_metrics(&self, page: &mut TextWriter) {
         let is_ready = self.problem().is_none();
-        page.gauge(
-            "kelson_migration_ready",
-            "Whether the copy follows etcd without a known difference: 1 or 0.",
-            u8::from(is_ready),
-        );
+        let help = "Whether the copy follows etcd without a known difference: 1 or 0.";
+        page.gauge("kelson_migration_ready", help, u8::from(is_ready));
         if let Some(synced) = self.progress.lock().synced {
             let help = "Age of the newest state of etcd that the copy has completely.";
             page.gauge("kelson_migration_lag_seconds", help, synced.elapsed().as_secs_f64());

@@ -54,13 +54,8 @@ impl Replica {
         let reader = self.node.reader();
         let leases =
             reader.leases().filter(|lease| lease.id != PHASE_LEASE).map(|lease| (lease.id, lease.ttl)).collect();
-        Position {
-            revision: reader.revision(),
-            oldest: reader.compacted_revision().max(1),
-            leases,
-            auth,
-            last_put: None,
-        }
+        let revision = reader.revision();
+        Position { revision, oldest: reader.compacted_revision().max(1), leases, auth, last_put: None }
     }
 
     /// Applies one batch of a feed. After an error an unknown part of it is applied.

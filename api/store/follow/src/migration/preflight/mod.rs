@@ -38,13 +38,10 @@ impl Preflight {
         }
         if !request.ignores_settings {
             let members = self.collect(self.settings.clone(), peers::SETTINGS).await?;
-            for member in
-                self.node.members().iter().filter(|member| members.iter().all(|(name, _)| *name != member.name))
-            {
-                obstacles.push(format!(
-                    "{} runs an earlier release: restart it with this one, or add --ignore-settings",
-                    member.name
-                ));
+            let names = self.node.members().into_iter().map(|member| member.name);
+            for name in names.filter(|name| members.iter().all(|(answered, _)| answered != name)) {
+                let remedy = "restart it with this one, or add --ignore-settings";
+                obstacles.push(format!("{name} runs an earlier release: {remedy}"));
             }
             obstacles.extend(settings::compare(&self.options, source, &members).await?);
         }

@@ -60,12 +60,9 @@ fn open_output(output: &str, rotation: Option<&Rotation>) -> Result<Output, Stri
     match output {
         "default" | "" | "stderr" => Ok(Output::Stderr),
         "stdout" => Ok(Output::Stdout),
-        "systemd/journal" => {
-            let connected = journal::Journal::connect();
-            connected
-                .map(Output::Journal)
-                .map_err(|error| format!("cannot reach the journal: {}", sockets::plain(&error)))
-        }
+        "systemd/journal" => journal::Journal::connect()
+            .map(Output::Journal)
+            .map_err(|error| format!("cannot reach the journal: {}", sockets::plain(&error))),
         path => {
             let path = PathBuf::from(path);
             let opened = RotatingFile::open(&path, rotation.cloned());

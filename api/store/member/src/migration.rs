@@ -167,10 +167,8 @@ async fn join(settings: &MemberSettings, coordinator: &str, member: u64) -> Resu
         match member_config::raft_config(&joining, DirectoryState::Empty).await {
             Err(why) if why != kelson_raft::already_bootstrapped(member) => {
                 if why != logged {
-                    log::info(
-                        &format!("waiting until {coordinator} has copied etcd"),
-                        &[("reason", why.as_str().into())],
-                    );
+                    let message = format!("waiting until {coordinator} has copied etcd");
+                    log::info(&message, &[("reason", why.as_str().into())]);
                     logged = why;
                 }
                 tokio::time::sleep(JOIN_PAUSE).await;

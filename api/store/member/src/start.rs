@@ -209,13 +209,8 @@ fn advise(settings: &MemberSettings) {
         log::warn("--unsafe-no-fsync is set: a power cut will lose acknowledged writes", &[]);
     }
     if settings.max_request_bytes > 10 << 20 {
-        log::warn(
-            "exceeded recommended request limit",
-            &[
-                ("max-request-bytes", settings.max_request_bytes.into()),
-                ("recommended-request-bytes", (10 << 20).into()),
-            ],
-        );
+        let given = ("max-request-bytes", Json::from(settings.max_request_bytes));
+        log::warn("exceeded recommended request limit", &[given, ("recommended-request-bytes", (10 << 20).into())]);
     }
 }
 

@@ -1,5 +1,6 @@
 //! Detects the protocol of a connection from its first bytes.
 
+use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -18,10 +19,7 @@ pub(super) enum Protocol {
 
 /// Reads until the protocol is known. `begun` receives the data, which the protocol has to read again. Returns `None`
 /// if the connection ended before.
-pub(super) async fn read<S: AsyncRead + Unpin>(
-    stream: &mut S,
-    begun: &mut BytesMut,
-) -> std::io::Result<Option<Protocol>> {
+pub(super) async fn read<S: AsyncRead + Unpin>(stream: &mut S, begun: &mut BytesMut) -> io::Result<Option<Protocol>> {
     loop {
         if let Some(protocol) = detect(begun) {
             return Ok(Some(protocol));
@@ -59,7 +57,7 @@ impl<S> ReplayStream<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReplayStream<S> {
-    fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_read(self: Pin<&mut Self>, task: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.begun.is_empty() {
             return Pin::new(&mut this.stream).poll_read(task, into);
@@ -71,15 +69,15 @@ impl<S: AsyncRead + Unpin> AsyncRead for ReplayStream<S> {
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for ReplayStream<S> {
-    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, data: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(self: Pin<&mut Self>, task: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().stream).poll_write(task, data)
     }
 
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         task: &mut Context<'_>,
-        pieces: &[std::io::IoSlice<'_>],
-    ) -> Poll<std::io::Result<usize>> {
+        pieces: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().stream).poll_write_vectored(task, pieces)
     }
 
@@ -87,11 +85,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for ReplayStream<S> {
         self.stream.is_write_vectored()
     }
 
-    fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_flush(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().stream).poll_flush(task)
     }
 
-    fn poll_shutdown(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().stream).poll_shutdown(task)
     }
 }

@@ -15,6 +15,7 @@ const MAX_LOOKUPS: usize = 64;
 
 /// The result of a lookup; `None` while it runs.
 type Answer = Option<Result<Vec<SocketAddr>, String>>;
+type Resolve = fn(&str) -> io::Result<Vec<SocketAddr>>;
 
 /// Running lookups by address. Callers with the same address share one.
 static RUNNING: Mutex<BTreeMap<String, watch::Receiver<Answer>>> = Mutex::new(BTreeMap::new());
@@ -27,16 +28,13 @@ pub(super) async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-async fn lookup_with(address: &str, resolve: fn(&str) -> io::Result<Vec<SocketAddr>>) -> io::Result<Vec<SocketAddr>> {
+async fn lookup_with(address: &str, resolve: Resolve) -> io::Result<Vec<SocketAddr>> {
     let mut answer = join_or_start(address, resolve)?;
     let found = answer.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
     found.unwrap_or(Ok(Vec::new())).map_err(io::Error::other)
 }
 
-fn join_or_start(
-    address: &str,
-    resolve: fn(&str) -> io::Result<Vec<SocketAddr>>,
-) -> io::Result<watch::Receiver<Answer>> {
+fn join_or_start(address: &str, resolve: Resolve) -> io::Result<watch::Receiver<Answer>> {
     let mut running = RUNNING.lock();
     if let Some(answer) = running.get(address) {
         return Ok(answer.clone());
@@ -75,7 +73,7 @@ mod tests {
     async fn abandoned_and_new_callers_share_one_lookup() {
         static SILENCE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
         static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
-        let resolve: fn(&str) -> io::Result<Vec<SocketAddr>> = |_| {
+        let resolve: Resolve = |_| {
             LOOKUPS.fetch_add(1, Ordering::Relaxed);
             drop(SILENCE.blocking_lock());
             Ok(vec![SocketAddr::from(([127, 0, 0, 1], 7))])

@@ -142,12 +142,8 @@ impl FromStr for Injection {
         let write = match *rest {
             [] => None,
             [("verb", verb), ("resource", resource), (key @ ("name" | "generate-name"), name), ("write", nth)] => {
-                let pattern = Write {
-                    verb: verb.into(),
-                    resource: resource.into(),
-                    name: name.into(),
-                    is_generated: key != "name",
-                };
+                let is_generated = key != "name";
+                let pattern = Write { verb: verb.into(), resource: resource.into(), name: name.into(), is_generated };
                 Some(WritePoint { pattern, occurrence: number(nth)? })
             }
             _ => bail!("expected `step=N` or `{WRITE}` after the fault, in this order"),

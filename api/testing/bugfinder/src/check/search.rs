@@ -158,7 +158,7 @@ impl Search<'_> {
             return Ok(Some(passed));
         }
         self.report.borrow_mut().writes = outcome.writes.len();
-        self.report.borrow_mut().failures.push(Failure { attempts, reproduced, ..self.failure(&[], outcome) });
+        self.report.borrow_mut().failures.push(self.failure(&[], outcome, attempts, reproduced));
         Ok(None)
     }
 
@@ -228,19 +228,14 @@ impl Search<'_> {
                 if !run.injected && outcome.prevented.is_none() && !self.options.replay.is_empty() {
                     self.note("The operator no longer makes this request. Run the check without --replay.".into());
                 }
-                outcome
-                    .prevented
-                    .iter()
-                    .for_each(|step| self.note(format!("Not judged, because a fault prevented {step}")));
+                if let Some(step) = &outcome.prevented {
+                    self.note(format!("Not judged, because a fault prevented {step}"));
+                }
             }
             Ok((outcome, attempts)) if !self.options.replay.is_empty() && outcome.fired.contains(&true) => {
                 run.injected = true;
                 run.signatures = outcome.signatures().collect();
-                self.report.borrow_mut().failures.push(Failure {
-                    attempts,
-                    reproduced: 1,
-                    ..self.failure(&trial, outcome)
-                });
+                self.report.borrow_mut().failures.push(self.failure(&trial, outcome, attempts, 1));
             }
             Ok((outcome, _)) => {
                 // The run has ended before its later faults.
@@ -333,11 +328,8 @@ impl Search<'_> {
             self.note(format!("{why}: {} ({})", first.message, first.step));
             return Ok(None);
         };
-        Ok(Some(Failure {
-            attempts: attempts.len(),
-            reproduced: count(&worst.signature),
-            ..self.failure(&trial, outcome)
-        }))
+        let reproduced = count(&worst.signature);
+        Ok(Some(self.failure(&trial, outcome, attempts.len(), reproduced)))
     }
 
     /// The fewest faults that give the worst finding of `outcome`, and the runs with them. The first one has failed.
@@ -376,18 +368,12 @@ impl Search<'_> {
         }
     }
 
-    fn failure(&self, trial: &[Injection], outcome: RunOutcome) -> Failure {
+    fn failure(&self, trial: &[Injection], outcome: RunOutcome, attempts: usize, reproduced: usize) -> Failure {
         let faults = Vec::from_iter(trial.iter().map(Injection::to_string));
         let repeat =
             faults.iter().fold(self.options.command.clone(), |line, fault| line + " --replay " + &quote(fault));
-        Failure {
-            findings: outcome.findings,
-            faults,
-            repeat,
-            timeline: outcome.timeline,
-            log: outcome.log,
-            ..Failure::default()
-        }
+        let RunOutcome { findings, timeline, log, .. } = outcome;
+        Failure { findings, faults, repeat, timeline, log, log_file: None, attempts, reproduced }
     }
 }
 

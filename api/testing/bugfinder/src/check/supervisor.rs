@@ -295,10 +295,8 @@ impl<'a> Supervisor<'a> {
             self.fork.injector().rewind(request.revision - 1);
             self.held_since = Some(self.now);
             let seconds = request.at.as_secs_f64();
-            self.record(
-                EntryKind::Fault,
-                format!("its next API server has the state from before the write at {seconds:.2} s"),
-            );
+            let text = format!("its next API server has the state from before the write at {seconds:.2} s");
+            self.record(EntryKind::Fault, text);
             return self.start_operator().await.map(|()| true);
         }
         Ok(false)

@@ -37,12 +37,8 @@ pub(super) struct SeenWrite {
 impl Write {
     pub fn of(request: &TracedRequest) -> Option<Write> {
         let id = request.write.as_ref().filter(|_| request.changed && !is_background(request))?;
-        Some(Write {
-            verb: id.verb.to_string(),
-            resource: resource_of(request),
-            name: id.name.clone(),
-            is_generated: id.is_generated,
-        })
+        let resource = resource_of(request);
+        Some(Write { verb: id.verb.to_string(), resource, name: id.name.clone(), is_generated: id.is_generated })
     }
 
     pub fn matches(&self, write: &Write) -> bool {

@@ -262,12 +262,8 @@ impl ChaosInterceptor {
 }
 
 fn reply(named: BTreeMap<u64, SavedRule>, counts: &Counts, lagging_members: Vec<String>) -> Reply {
-    let status = |(id, SavedRule { rule, seed, .. })| RuleStatus {
-        id,
-        rule,
-        seed,
-        injected: counts.get(&id).copied().unwrap_or(0),
-    };
+    let injected = |id: u64| counts.get(&id).copied().unwrap_or(0);
+    let status = |(id, SavedRule { rule, seed, .. })| RuleStatus { id, rule, seed, injected: injected(id) };
     Reply { rules: named.into_iter().map(status).collect(), lagging_members }
 }
 

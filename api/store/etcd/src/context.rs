@@ -49,15 +49,12 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(node: Node, options: ServerOptions, shutdown: CancellationToken) -> Self {
         let status = node.status();
+        let send_units = options.max_unsent_bytes / streamed_range::SEND_UNIT;
         Self {
             snapshots: SnapshotSender::new(&options),
             reads: ReadExecutor::new(node.clone(), options.max_large_reads),
             quota: Quota::new(options.quota_bytes),
-            send_budget: SendBudget::new(
-                options.max_unsent_bytes / streamed_range::SEND_UNIT,
-                options.unsent_patience,
-                options.unsent_stall,
-            ),
+            send_budget: SendBudget::new(send_units, options.unsent_patience, options.unsent_stall),
             backlogs: Backlogs::new(options.max_unsent_bytes / 2, options.max_large_reads),
             waiters: Semaphore::new(options.max_waiters.min(Semaphore::MAX_PERMITS)),
             metrics: Metrics::new(options.slow_request, options.extensive_metrics),

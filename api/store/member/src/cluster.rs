@@ -55,12 +55,8 @@ pub fn identity(name: &str, members: &BTreeMap<String, Vec<Url>>, token: &str) -
     let mut ids: Vec<u64> = all.iter().map(|member| member.id).collect();
     ids.sort_unstable();
     let bytes: Vec<u8> = ids.iter().flat_map(|id| id.to_be_bytes()).collect();
-    ClusterIdentity {
-        member_id: member_id(&peer_urls, token),
-        cluster_id: first_bytes(&bytes),
-        peer_urls,
-        members: all,
-    }
+    let cluster_id = first_bytes(&bytes);
+    ClusterIdentity { member_id: member_id(&peer_urls, token), cluster_id, peer_urls, members: all }
 }
 
 /// This member in a cluster that exists, as that describes it.

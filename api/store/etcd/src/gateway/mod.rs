@@ -128,9 +128,8 @@ impl Gateway {
         let (head, body) = request.into_parts();
         let body = if route.takes_stream {
             let objects = JsonObjects::new(body, route.input.clone(), self.max_bytes);
-            Body::new(StreamBody::new(
-                objects.messages().map(|message| message.map(|message| Frame::data(prefixed(&message)))),
-            ))
+            let frames = objects.messages().map(|message| message.map(|message| Frame::data(prefixed(&message))));
+            Body::new(StreamBody::new(frames))
         } else {
             let message = json::to_message(&route.input, &self.read(body).await?)?;
             Body::new(Full::new(prefixed(&message)))

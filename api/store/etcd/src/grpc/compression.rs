@@ -188,7 +188,6 @@ pub(crate) fn gzip(data: &[u8]) -> Bytes {
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-    tokio::task::spawn_blocking(|| crate::panics::catch(work))
-        .await
-        .map_err(|_| Status::internal("the server stops"))?
+    let done = tokio::task::spawn_blocking(|| crate::panics::catch(work)).await;
+    done.map_err(|_| Status::internal("the server stops"))?
 }

@@ -182,13 +182,8 @@ pub(crate) enum SendState {
 impl StallDetector {
     /// Returns the detector and the interval of its checks.
     pub(crate) fn new(permit: &Arc<SendPermit>) -> (Self, Duration) {
-        let detector = Self {
-            permit: Arc::downgrade(permit),
-            taken: (0, 0),
-            end: 0,
-            acknowledged: 0,
-            last_progress: Instant::now(),
-        };
+        let last_progress = Instant::now();
+        let detector = Self { permit: Arc::downgrade(permit), taken: (0, 0), end: 0, acknowledged: 0, last_progress };
         (detector, (permit.shared.stall_timeout / CHECKS_PER_TIMEOUT).max(Duration::from_millis(1)))
     }
 

@@ -250,9 +250,8 @@ impl WatchSession {
             let delivered = source.watcher.progress();
             // A watch that starts at a later revision has no progress: the client would resume too early.
             if !source.sent && source.watcher.spec().start_revision <= delivered {
-                quiet.extend(
-                    source.watches.iter().filter(|watch| watch.progress_notify).map(|watch| (watch.id, delivered)),
-                );
+                let notified = source.watches.iter().filter(|watch| watch.progress_notify);
+                quiet.extend(notified.map(|watch| (watch.id, delivered)));
             }
             source.sent = false;
         }

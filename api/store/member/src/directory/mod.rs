@@ -58,11 +58,10 @@ pub fn prepare(settings: &MemberSettings) -> Result<DirectoryState, String> {
     let failed = |what: &str, why: String| format!("cannot access data directory: {what} {}: {why}", path.display());
     match std::fs::metadata(&path) {
         Ok(found) => check(&path, &found),
-        Err(_) => DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&path)
-            .map_err(|error| failed("mkdir", plain(&error)))?,
+        Err(_) => {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(&path);
+            created.map_err(|error| failed("mkdir", plain(&error)))?;
+        }
     }
     let touched = tempfile::tempfile_in(&path);
     touched.map_err(|error| failed("open", plain(&error)))?;

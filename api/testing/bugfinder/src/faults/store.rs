@@ -40,15 +40,8 @@ pub(super) struct Progress {
 
 impl Progress {
     pub fn new(subject: Subject, traced: TracedRequest) -> Progress {
-        Progress {
-            subject,
-            traced,
-            faults: Vec::new(),
-            failure: None,
-            outage: None,
-            is_decided: false,
-            stopped_attempts: 0,
-        }
+        let faults = Vec::new();
+        Progress { subject, traced, faults, failure: None, outage: None, is_decided: false, stopped_attempts: 0 }
     }
 
     pub fn fail(&mut self, fault: Option<Fault>) {

@@ -46,11 +46,8 @@ pub(super) struct Sender {
 impl Sender {
     pub fn of(request: InterceptedRequest<'_>) -> Sender {
         let agent = request.parts().headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok());
-        Sender {
-            user: request.user().name.clone(),
-            agent: shortened(agent.unwrap_or_default()),
-            is_internal: request.is_internal(),
-        }
+        let agent = shortened(agent.unwrap_or_default());
+        Sender { user: request.user().name.clone(), agent, is_internal: request.is_internal() }
     }
 
     /// Whether faults would keep the API server from working, or `kelson chaos` from ending a failure.
@@ -142,9 +139,8 @@ impl Subject {
         let holder = lease.holder_identity().filter(|holder| !holder.is_empty());
         let is_renewed = self.is_lease() && holder.is_some() && holder == Lease::of(new).spec().holder_identity();
         let seconds = lease.lease_duration_seconds().filter(|_| is_renewed);
-        self.renewal = holder
-            .zip(seconds)
-            .map(|(holder, seconds)| (shortened(holder), Duration::from_secs(seconds.unsigned_abs())));
+        let duration = seconds.map(|seconds| Duration::from_secs(seconds.unsigned_abs()));
+        self.renewal = holder.zip(duration).map(|(holder, duration)| (shortened(holder), duration));
     }
 
     /// Whether the name is a random one with such a prefix. Before the object is read, the form of the name decides.

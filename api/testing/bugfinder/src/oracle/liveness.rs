@@ -28,9 +28,8 @@ pub(super) fn endless_writes(view: &View, secrets: &Secrets) -> Vec<Symptom> {
 
     // An operator that chooses a new name each time repeats no change of one object.
     let repeated = |groups: BTreeMap<Identity, Vec<&ObjectChange>>| {
-        Vec::from_iter(
-            groups.iter().filter_map(|(identity, changes)| repeated_changes(view, identity, changes, secrets)),
-        )
+        let found = groups.iter().filter_map(|(identity, changes)| repeated_changes(view, identity, changes, secrets));
+        Vec::from_iter(found)
     };
     let symptoms = repeated(by_object);
     if symptoms.is_empty() { repeated(by_kind) } else { symptoms }

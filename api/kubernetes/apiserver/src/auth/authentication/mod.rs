@@ -82,6 +82,8 @@ pub struct Authenticated {
 /// Why a token is refused. `None`: no authenticator knows tokens of this form.
 pub type Refusal = Option<String>;
 
+type TokenOutcome = Result<Authenticated, Refusal>;
+
 /// Checks credentials.
 pub struct Authenticator {
     anonymous: AnonymousAccess,
@@ -203,12 +205,7 @@ impl Authenticator {
     ///
     /// # Errors
     /// Why it is refused.
-    pub async fn token(
-        &self,
-        cluster: &ClusterState,
-        token: &str,
-        audiences: &[String],
-    ) -> Result<Authenticated, Refusal> {
+    pub async fn token(&self, cluster: &ClusterState, token: &str, audiences: &[String]) -> TokenOutcome {
         if let Some(user) = self.static_tokens.user(token) {
             return self.for_any_audience(user, audiences);
         }
@@ -231,12 +228,7 @@ impl Authenticator {
     }
 
     /// Asks the OpenID providers, then the webhook. `refusal` is that of the authenticators before them.
-    async fn external_token(
-        &self,
-        token: &str,
-        audiences: &[String],
-        refusal: Refusal,
-    ) -> Result<Authenticated, Refusal> {
+    async fn external_token(&self, token: &str, audiences: &[String], refusal: Refusal) -> TokenOutcome {
         let user = |UserInfo { username, uid, groups, extra }| {
             Arc::new(User { name: username, uid, groups, extra }.authenticated())
         };
@@ -262,7 +254,7 @@ impl Authenticator {
     }
 
     /// Tokens without an audience are good for this API server.
-    fn for_any_audience(&self, user: Arc<User>, wanted: &[String]) -> Result<Authenticated, Refusal> {
+    fn for_any_audience(&self, user: Arc<User>, wanted: &[String]) -> TokenOutcome {
         let audiences = common(&self.audiences, wanted);
         if audiences.is_empty() && !self.audiences.is_empty() {
             return Err(None);

@@ -10,9 +10,8 @@ use percent_encoding::percent_decode_str;
 use rustls::server::danger::ClientCertVerifier;
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-use crate::Error;
-use crate::User;
 use crate::auth::RequestHeaderConfig;
+use crate::{Error, User};
 
 /// The headers in which extension API servers expect the user.
 const STANDARD_HEADERS: [&str; 3] = ["x-remote-user", "x-remote-uid", "x-remote-group"];

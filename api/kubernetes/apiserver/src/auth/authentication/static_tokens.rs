@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use crate::Error;
-use crate::User;
+use crate::{Error, User};
 
 /// Users by the hash of their token: looking one up takes the same time for any wrong token.
 #[derive(Default)]

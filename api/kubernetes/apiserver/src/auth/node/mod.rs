@@ -37,18 +37,15 @@ pub struct NodeAuthorizer {
     rules: Vec<PolicyRule>,
 }
 
-impl NodeAuthorizer {
-    /// `None` if the catalog lacks a resource that the relations need.
-    pub fn new(catalog: &Catalog, gates: &FeatureGates) -> Option<NodeAuthorizer> {
-        Some(NodeAuthorizer { relations: Relations::new(catalog)?, rules: node_rules(gates) })
-    }
-}
-
 /// An answer: `Ok` allows, `Err` says why not.
 type Answer = Result<(), String>;
 
 fn refuse(why: &str) -> Answer {
     Err(why.to_string())
+}
+
+fn selects_node(resource: &ResourceAttributes<'_>, node: &str) -> bool {
+    selected(resource.field_selector, "spec.nodeName") == Some(node)
 }
 
 impl Authorizer for NodeAuthorizer {
@@ -66,6 +63,11 @@ impl Authorizer for NodeAuthorizer {
 }
 
 impl NodeAuthorizer {
+    /// `None` if the catalog lacks a resource that the relations need.
+    pub fn new(catalog: &Catalog, gates: &FeatureGates) -> Option<NodeAuthorizer> {
+        Some(NodeAuthorizer { relations: Relations::new(catalog)?, rules: node_rules(gates) })
+    }
+
     fn by_rules(&self, attributes: &Attributes<'_>) -> Answer {
         if self.rules.iter().any(|rule| rule.allows(attributes)) { Ok(()) } else { refuse("") }
     }
@@ -155,10 +157,8 @@ impl NodeAuthorizer {
             // Admission compares the node in the object with the user.
             "create" => Ok(()),
             "get" | "update" | "patch" | "delete" => self.related(node, Kind::Slice, resource),
+            "watch" | "list" | "deletecollection" if selects_node(resource, node) => Ok(()),
             "watch" | "list" | "deletecollection" => {
-                if selected(resource.field_selector, "spec.nodeName") == Some(node) {
-                    return Ok(());
-                }
                 refuse("can only list/watch/deletecollection resourceslices with nodeName field selector")
             }
             _ => refuse(
@@ -176,7 +176,7 @@ impl NodeAuthorizer {
             // Admission compares the request with the pod.
             "create" => Ok(()),
             "get" => self.related(node, Kind::CertificateRequest, resource),
-            "list" | "watch" if selected(resource.field_selector, "spec.nodeName") == Some(node) => Ok(()),
+            "list" | "watch" if selects_node(resource, node) => Ok(()),
             "list" | "watch" => refuse("can only list/watch podcertificaterequests with nodeName field selector"),
             _ => Err(format!("nodes may not {verb} podcertificaterequests")),
         }
@@ -185,7 +185,7 @@ impl NodeAuthorizer {
     fn pod(&self, node: &str, verb: &str, resource: &ResourceAttributes<'_>) -> Answer {
         match (resource.subresource, verb) {
             ("", "get") => self.get(node, Kind::Pod, verb, resource),
-            ("", "list" | "watch") if selected(resource.field_selector, "spec.nodeName") == Some(node) => Ok(()),
+            ("", "list" | "watch") if selects_node(resource, node) => Ok(()),
             ("", "list" | "watch") if !resource.name.is_empty() => self.related(node, Kind::Pod, resource),
             ("", "list" | "watch") => refuse("can only list/watch pods with spec.nodeName field selector"),
             // Admission restricts these to pods of the node.

@@ -24,49 +24,49 @@ const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 ///
 /// # Errors
 /// Why it is no longer valid.
-pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str) -> Result<User, Option<String>> {
+pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str) -> Result<User, String> {
     let legacy = &claims.legacy;
     let required =
         [("namespace", &legacy.namespace), ("secretName", &legacy.secret), ("serviceAccountName", &legacy.name)];
     for (name, value) in required.into_iter().chain([("serviceAccountUID", &legacy.uid)]) {
         if value.is_empty() {
-            return Err(Some(format!("{name} claim is missing")));
+            return Err(format!("{name} claim is missing"));
         }
     }
     let mut user = service_account(&legacy.namespace, &legacy.name);
     if claims.sub != user.name {
-        return Err(Some("sub claim is invalid".into()));
+        return Err("sub claim is invalid".into());
     }
     let core = &cluster.core;
     let secret = cluster.read(&core.secrets, &legacy.namespace, &legacy.secret).await.ok().flatten();
     let secret = secret.and_then(|text| serde_json::from_slice::<Secret>(&text).ok());
     let secret = secret.filter(|secret| secret.metadata().deletion_timestamp().is_none());
-    let secret = secret.ok_or_else(|| Some("Token has been invalidated".into()))?;
+    let secret = secret.ok_or("Token has been invalidated")?;
     let held = STANDARD.decode(secret.data().get("token").unwrap_or("")).unwrap_or_default();
     // Comparing hashes takes the same time wherever the tokens differ.
     if Sha256::digest(held) != Sha256::digest(token) {
-        return Err(Some("Token does not match server's copy".into()));
+        return Err("Token does not match server's copy".into());
     }
     let account = cluster.read(&core.service_accounts, &legacy.namespace, &legacy.name).await.ok().flatten();
     let account = account.and_then(|text| serde_json::from_slice::<ServiceAccount>(&text).ok());
-    let account = account.ok_or_else(|| Some(format!("serviceaccounts {:?} not found", legacy.name)))?;
+    let account = account.ok_or_else(|| format!("serviceaccounts {:?} not found", legacy.name))?;
     if account.metadata().deletion_timestamp().is_some() {
-        return Err(Some(format!("ServiceAccount {}/{} has been deleted", legacy.namespace, legacy.name)));
+        return Err(format!("ServiceAccount {}/{} has been deleted", legacy.namespace, legacy.name));
     }
     let uid = account.metadata().uid();
     if uid != legacy.uid {
-        return Err(Some(format!("ServiceAccount UID ({uid}) does not match claim ({})", legacy.uid)));
+        return Err(format!("ServiceAccount UID ({uid}) does not match claim ({})", legacy.uid));
     }
     let label = |name: &str| secret.metadata().labels().get(name).unwrap_or("");
     let is_invalid = !label(INVALID_SINCE).is_empty();
     record_use(cluster, claims, label(LAST_USED)).await;
     if is_invalid {
-        return Err(Some(format!(
+        return Err(format!(
             "the token in secret {}/{} for service account {}/{} has been marked invalid. Use tokens from the \
              TokenRequest API or manually created secret-based tokens, or remove the '{INVALID_SINCE}' label from the \
              secret to temporarily allow use of this token",
             legacy.namespace, legacy.secret, legacy.namespace, legacy.name
-        )));
+        ));
     }
     user.uid = legacy.uid.clone();
     Ok(user)

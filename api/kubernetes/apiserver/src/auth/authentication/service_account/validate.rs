@@ -18,8 +18,8 @@ const INVALIDATED: &str = "service account token has been invalidated";
 ///
 /// # Errors
 /// Why the token is no longer valid.
-pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) -> Result<(), Option<String>> {
-    let refuse = |why: &str| Err(Some(why.to_string()));
+pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) -> Result<(), String> {
+    let refuse = |why: &str| Err(why.to_string());
     if claims.exp.is_some_and(|end| now - LEEWAY > end) {
         return refuse("service account token has expired");
     }
@@ -35,13 +35,9 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) ->
     let core = &cluster.core;
     match find(cluster, &core.service_accounts, namespace, account, now).await {
         Found::Alive => {}
-        Found::Absent => return Err(Some(format!("serviceaccounts {:?} not found", account.name))),
-        Found::Other(uid) => {
-            return Err(Some(format!("service account UID ({uid}) does not match claim ({})", account.uid)));
-        }
-        Found::Deleted => {
-            return Err(Some(format!("service account {namespace}/{} has been deleted", account.name)));
-        }
+        Found::Absent => return Err(format!("serviceaccounts {:?} not found", account.name)),
+        Found::Other(uid) => return Err(format!("service account UID ({uid}) does not match claim ({})", account.uid)),
+        Found::Deleted => return Err(format!("service account {namespace}/{} has been deleted", account.name)),
     }
     // The node of a pod is for information; the pod is what counts.
     let node = bound.node.as_ref().filter(|_| bound.pod.is_none());
@@ -55,9 +51,7 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, now: i64) ->
         match find(cluster, served, namespace, object, now).await {
             Found::Alive => {}
             Found::Absent | Found::Deleted => return refuse(INVALIDATED),
-            Found::Other(uid) => {
-                return Err(Some(format!("{kind} UID ({uid}) does not match {claim} ({})", object.uid)));
-            }
+            Found::Other(uid) => return Err(format!("{kind} UID ({uid}) does not match {claim} ({})", object.uid)),
         }
     }
 

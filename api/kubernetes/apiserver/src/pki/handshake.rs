@@ -1,5 +1,6 @@
 //! What a server presents and asks for in a handshake. Both can be replaced while it serves.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -8,11 +9,33 @@ use parking_lot::Mutex;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-use super::server_names::ServerNames;
+/// Certificates by the host name that a client asks for (SNI), and one for all other names.
+#[derive(Debug)]
+pub(super) struct ServerNames {
+    default: Arc<SingleCertAndKey>,
+    /// Names in lower case. `*` can stand for the first label.
+    named: HashMap<String, Arc<SingleCertAndKey>>,
+}
+
+impl ServerNames {
+    pub fn new(default: Arc<SingleCertAndKey>) -> ServerNames {
+        ServerNames { default, named: HashMap::new() }
+    }
+
+    /// Adds a certificate for a name that has none yet.
+    pub fn add(&mut self, name: &str, certificate: &Arc<SingleCertAndKey>) {
+        self.named.entry(name.to_ascii_lowercase()).or_insert_with(|| certificate.clone());
+    }
+
+    fn find(&self, name: &str) -> Option<&Arc<SingleCertAndKey>> {
+        let name = name.trim_end_matches('.').to_ascii_lowercase();
+        self.named.get(&name).or_else(|| self.named.get(&format!("*.{}", name.split_once('.')?.1)))
+    }
+}
 
 /// The kinds of clients with a CA of their own.
 #[derive(Clone, Copy)]
@@ -60,7 +83,8 @@ impl Handshake {
 
 impl ResolvesServerCert for Handshake {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.certificates.load().resolve(hello)
+        let names = self.certificates.load();
+        hello.server_name().and_then(|name| names.find(name)).unwrap_or(&names.default).resolve(hello)
     }
 }
 

@@ -8,12 +8,9 @@ pub(crate) mod bundle;
 mod file;
 mod handshake;
 mod identity;
-mod kubeconfig;
-mod server_names;
 pub(crate) mod tls;
 
 pub use authority::Authority;
 pub use bundle::bundles_overlap;
-pub use identity::Identity;
-pub use kubeconfig::kubeconfig;
+pub use identity::{Identity, kubeconfig};
 pub use tls::{NamedIdentity, ServerTls, TlsOptions};

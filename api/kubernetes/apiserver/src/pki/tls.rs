@@ -15,8 +15,7 @@ use sha2::{Digest, Sha256};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::authority::{bad, der, hosts_of};
-use super::handshake::{Clients, Handshake};
-use super::server_names::ServerNames;
+use super::handshake::{Clients, Handshake, ServerNames};
 use super::{Authority, Identity};
 use crate::auth::ClientCertificate;
 use crate::{Error, User};

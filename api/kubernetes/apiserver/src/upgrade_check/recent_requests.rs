@@ -160,11 +160,8 @@ impl RequestRecord {
             self.bytes += content.size();
         }
         own.last_request = self.requests;
-        own.samples.push_back(RequestSample {
-            content: content.into(),
-            count: earlier + 1,
-            last_seen: SystemTime::now(),
-        });
+        let sample = RequestSample { content: content.into(), count: earlier + 1, last_seen: SystemTime::now() };
+        own.samples.push_back(sample);
 
         if own.samples.len() > MAX_SAMPLES {
             let oldest = own.pop_oldest();

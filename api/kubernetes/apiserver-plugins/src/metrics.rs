@@ -12,6 +12,8 @@ use rustc_hash::FxHashMap;
 /// Series of one metric at most. Further ones are not recorded.
 const MAX_SERIES: usize = 10_000;
 
+type Labels = &'static [&'static str];
+
 /// Bounds in seconds for requests to the API server and to the store.
 pub const REQUEST_BUCKETS: &[f64] = &[
     0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0,
@@ -24,26 +26,21 @@ pub struct Metric {
     name: &'static str,
     kind: Kind,
     /// In the order of the exposition, which is alphabetical in Kubernetes.
-    labels: &'static [&'static str],
+    labels: Labels,
     buckets: &'static [f64],
     help: &'static str,
 }
 
 impl Metric {
-    pub const fn counter(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Metric {
+    pub const fn counter(name: &'static str, labels: Labels, help: &'static str) -> Metric {
         Metric { name, kind: Kind::Counter, labels, buckets: &[], help }
     }
 
-    pub const fn gauge(name: &'static str, labels: &'static [&'static str], help: &'static str) -> Metric {
+    pub const fn gauge(name: &'static str, labels: Labels, help: &'static str) -> Metric {
         Metric { name, kind: Kind::Gauge, labels, buckets: &[], help }
     }
 
-    pub const fn histogram(
-        name: &'static str,
-        labels: &'static [&'static str],
-        buckets: &'static [f64],
-        help: &'static str,
-    ) -> Metric {
+    pub const fn histogram(name: &'static str, labels: Labels, buckets: &'static [f64], help: &'static str) -> Metric {
         Metric { name, kind: Kind::Histogram, labels, buckets, help }
     }
 }

@@ -21,14 +21,8 @@ struct Checker<'c> {
 }
 
 pub fn check(tree: &mut Expr, declarations: &Declarations<'_>, has_patches: bool, minor: u32) -> Vec<Issue> {
-    let mut checker = Checker {
-        declarations,
-        has_patches,
-        minor,
-        locals: Vec::new(),
-        inference: Inference::default(),
-        issues: Vec::new(),
-    };
+    let inference = Inference::default();
+    let mut checker = Checker { declarations, has_patches, minor, locals: Vec::new(), inference, issues: Vec::new() };
     checker.check(tree);
     let mut waiting = vec![tree];
     while let Some(expr) = waiting.pop() {
@@ -104,10 +98,8 @@ impl Checker<'_> {
             ExprKind::List(entries) => self.entries(entries).1.unwrap_or_else(|| self.variable()).list(),
             ExprKind::Map(entries) => {
                 let (key, value) = self.entries(entries);
-                Type::Map(
-                    key.unwrap_or_else(|| self.variable()).into(),
-                    value.unwrap_or_else(|| self.variable()).into(),
-                )
+                let [key, value] = [key, value].map(|ty| ty.unwrap_or_else(|| self.variable()));
+                Type::Map(key.into(), value.into())
             }
             ExprKind::Structure(name, fields) => self.structure(name, fields, offset),
             ExprKind::Comprehension(comprehension) => self.comprehension(comprehension),
@@ -273,10 +265,8 @@ impl Checker<'_> {
             if !self.inference.fits(&wanted, &found) {
                 let wanted = wanted.short();
                 let found = found.short();
-                self.mistake(
-                    *offset,
-                    format!("expected type of field '{name}' is '{wanted}' but provided type is '{found}'"),
-                );
+                let message = format!("expected type of field '{name}' is '{wanted}' but provided type is '{found}'");
+                self.mistake(*offset, message);
             }
         }
         if matches!(ty, Type::Unknown) {

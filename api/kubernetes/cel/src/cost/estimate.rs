@@ -136,15 +136,11 @@ impl<'s> Estimator<'s> {
         let values: Vec<Estimate<'s>> = entries.iter().map(|entry| self.estimate(&entry.value)).collect();
         let union =
             |all: &[Estimate<'s>]| all.iter().map(Estimate::size).reduce(Size::union).unwrap_or(Size::exactly(0));
-        let base = if is_list { LIST_COST } else { MAP_COST };
+        let (base, key_size) = if is_list { (LIST_COST, Size::exactly(1)) } else { (MAP_COST, union(&keys)) };
         Estimate {
             cost: sum(keys.iter().chain(&values).map(|part| part.cost).chain([base])),
             size: Some(Size::exactly(entries.len() as u64)),
-            contents: Some(Contents {
-                is_list,
-                keys: if is_list { Size::exactly(1) } else { union(&keys) },
-                values: union(&values),
-            }),
+            contents: Some(Contents { is_list, keys: key_size, values: union(&values) }),
             origin: Origin::Computed,
         }
     }
@@ -156,11 +152,8 @@ impl<'s> Estimator<'s> {
         let is_list = range.contents.map_or(matches!(it.range.ty, Type::List(_)), |contents| contents.is_list);
         let origin = self.inner(range.origin, |sizes| sizes.keys.as_deref().filter(|_| !is_list));
         let key = Estimate { size: range.contents.map(|contents| contents.keys), origin, ..Estimate::default() };
-        let value = Estimate {
-            size: range.contents.map(|contents| contents.values),
-            origin: self.elements(range.origin),
-            ..key
-        };
+        let origin = self.elements(range.origin);
+        let value = Estimate { size: range.contents.map(|contents| contents.values), origin, ..key };
         self.locals.push((ACCUMULATOR, initial));
         let variables = if is_list && it.variables.len() == 1 { [value, key] } else { [key, value] };
         self.locals.extend(it.variables.iter().map(String::as_str).zip(variables));

@@ -181,10 +181,8 @@ fn literal(value: &Value<'_>, meter: &Meter) -> Outcome<String> {
             format!("[{}]", elements.collect::<Outcome<Vec<_>>>()?.join(", "))
         }
         Value::Map(map) => {
-            let entries = map
-                .iter(meter)
-                .map(|entry| entry.and_then(|(key, value)| Ok([literal(&key, meter)?, literal(&value, meter)?])));
-            let mut entries = entries.collect::<Outcome<Vec<_>>>()?;
+            let pair = |(key, value)| Ok([literal(&key, meter)?, literal(&value, meter)?]);
+            let mut entries = map.iter(meter).map(|entry| entry.and_then(pair)).collect::<Outcome<Vec<_>>>()?;
             entries.sort();
             format!("{{{}}}", entries.iter().map(|entry| entry.join(":")).collect::<Vec<_>>().join(", "))
         }

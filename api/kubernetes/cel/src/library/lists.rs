@@ -58,8 +58,7 @@ fn run<'v>(call: &Invocation<'_, 'v>) -> Outcome<Value<'v>> {
             };
             list.iter(meter).try_fold(zero, |sum, next| add(sum, &next?, meter))
         }
-        ("indexOf", [value]) => position(list, 0..list.len(), value, meter),
-        ("lastIndexOf", [value]) => position(list, (0..list.len()).rev(), value, meter),
+        ("indexOf" | "lastIndexOf", [value]) => position(list, value, call.name == "lastIndexOf", meter),
         ("slice", [Value::Int(start), Value::Int(end)]) => {
             let problem = match (usize::try_from(*start), usize::try_from(*end)) {
                 (Ok(start), Ok(end)) if start > end => "start index must be less than or equal to end index".into(),
@@ -105,13 +104,9 @@ fn comparable<'v>(list: &List<'v>, meter: &Meter) -> Outcome<Vec<Value<'v>>> {
     list.iter(meter).map(|element| element.and_then(|it| if has_order(&it) { Ok(it) } else { no_overload() })).collect()
 }
 
-fn position<'v>(
-    list: &List<'v>,
-    indexes: impl Iterator<Item = usize>,
-    value: &Value<'v>,
-    meter: &Meter,
-) -> Outcome<Value<'v>> {
-    for at in indexes {
+fn position<'v>(list: &List<'v>, value: &Value<'v>, is_last: bool, meter: &Meter) -> Outcome<Value<'v>> {
+    for step in 0..list.len() {
+        let at = if is_last { list.len() - 1 - step } else { step };
         if is_equal(&list.get(at, meter)?, value, meter)? {
             return Ok(Value::Int(at as i64));
         }

@@ -58,6 +58,41 @@ impl<'a> Growth<'a> {
         let deallocated = observation.deallocated.values().filter(of_pool).map(as_vm).collect();
         (room > 0).then_some(Growth { template, room: room as usize, vms, deallocated })
     }
+
+    /// Adds a node to the pool if it takes a pod, and returns the pods that it takes. A deallocated VM of each zone is
+    /// tried first, then a new one, both from the smallest zone.
+    fn grow(&self, snapshot: &mut Snapshot, groups: &mut Vec<Group>, increase: &mut Increase) -> Option<Vec<PodId>> {
+        let template = &self.template;
+        let mut try_vm = |vm: &NodeVm| {
+            let checkpoint = snapshot.simulation.checkpoint();
+            snapshot.add_node(template.node_of(vm));
+            let taken = snapshot.fill(&vm.name.as_str().into(), groups);
+            if taken.is_empty() {
+                snapshot.simulation.roll_back(checkpoint);
+                return None;
+            }
+            Some(taken)
+        };
+        let zones = template.zones(self.vms.iter().chain(&increase.restarts).chain(&increase.new_vms));
+        for zone in &zones {
+            let started = increase.restarts.iter().filter(|vm| vm.zone == *zone).count();
+            if let Some(vm) = self.deallocated.iter().filter(|vm| vm.zone == *zone).nth(started)
+                && let Some(taken) = try_vm(vm)
+            {
+                increase.restarts.push(vm.clone());
+                return Some(taken);
+            }
+        }
+
+        for zone in zones {
+            let vm = template.new_vm(increase.new_vms.len(), zone);
+            if let Some(taken) = try_vm(&vm) {
+                increase.new_vms.push(vm);
+                return Some(taken);
+            }
+        }
+        None
+    }
 }
 
 /// The VMs that one pool gets.
@@ -159,7 +194,7 @@ pub fn estimate(snapshot: &mut Snapshot, pending: &[PodId], pools: &[&Growth<'_>
     while !groups.is_empty() && (pods.is_empty() || Instant::now() < deadline) {
         let mut open: Vec<usize> = (0..pools.len()).filter(|at| increases[*at].count() < pools[*at].room).collect();
         sort::by_key(&mut open, |at| pools[*at].template.record.pool.count as usize + increases[*at].count());
-        let taken = open.into_iter().find_map(|at| add_node(snapshot, &mut groups, pools[at], &mut increases[at]));
+        let taken = open.into_iter().find_map(|at| pools[at].grow(snapshot, &mut groups, &mut increases[at]));
         let Some(taken) = taken else { break };
         pods.extend(taken);
         pods.extend(snapshot.schedule_followers(&mut groups));
@@ -175,44 +210,4 @@ fn sort_by_decreasing_size(snapshot: &Snapshot, groups: &mut [Group], node: &Res
         requests.milli_cpu as f64 / node.milli_cpu.max(1) as f64 + requests.memory as f64 / node.memory.max(1) as f64
     };
     sort::by(groups, |one, other| size(other).total_cmp(&size(one)));
-}
-
-/// Adds a node to a pool if it takes a pod, and returns the pods that it takes. A deallocated VM of each zone is tried
-/// first, then a new one, both from the smallest zone.
-fn add_node(
-    snapshot: &mut Snapshot,
-    groups: &mut Vec<Group>,
-    growth: &Growth<'_>,
-    increase: &mut Increase,
-) -> Option<Vec<PodId>> {
-    let template = &growth.template;
-    let mut try_vm = |vm: &NodeVm| {
-        let checkpoint = snapshot.simulation.checkpoint();
-        snapshot.add_node(template.node_of(vm));
-        let taken = snapshot.fill(&vm.name.as_str().into(), groups);
-        if taken.is_empty() {
-            snapshot.simulation.roll_back(checkpoint);
-            return None;
-        }
-        Some(taken)
-    };
-    let zones = template.zones(growth.vms.iter().chain(&increase.restarts).chain(&increase.new_vms));
-    for zone in &zones {
-        let started = increase.restarts.iter().filter(|vm| vm.zone == *zone).count();
-        if let Some(vm) = growth.deallocated.iter().filter(|vm| vm.zone == *zone).nth(started)
-            && let Some(taken) = try_vm(vm)
-        {
-            increase.restarts.push(vm.clone());
-            return Some(taken);
-        }
-    }
-
-    for zone in zones {
-        let vm = template.new_vm(increase.new_vms.len(), zone);
-        if let Some(taken) = try_vm(&vm) {
-            increase.new_vms.push(vm);
-            return Some(taken);
-        }
-    }
-    None
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tokio::task::{JoinError, JoinSet};
 
-use super::objects::{self, Pod};
+use super::objects;
 use super::observation::Observation;
 use super::planner::{Action, Planner};
 use super::removal::{self, Removal};
@@ -112,7 +112,7 @@ impl<C: Stored> Scanner<C> {
         self.planner = planner;
 
         let is_healthy = !matches!(plan.action, Action::Halt);
-        self.reporter.write_status(&kubernetes, &cluster, &observation.nodes, is_healthy).await;
+        self.reporter.write_status(&kubernetes, &observation, is_healthy).await;
         self.reporter.no_scale_up(&kubernetes, &plan.stuck).await;
         if !plan.stuck.is_empty() {
             let term = cluster.terms().pool;
@@ -128,8 +128,14 @@ impl<C: Stored> Scanner<C> {
         match plan.action {
             Action::None => {}
             Action::Halt => self.log("ClusterUnhealthy: too many nodes are not ready, so no pool grows or shrinks"),
-            Action::Grow(increases, pods) => self.grow(&kubernetes, &cluster, &increases, &pods).await?,
-            Action::Provision(offer, count, pods) => self.provision(&kubernetes, &offer, count, &pods).await?,
+            Action::Grow(increases, pods) => {
+                let growth = self.grow(&cluster, &increases, pods.len()).await?;
+                status::scaled_up(&kubernetes, &pods, &growth).await;
+            }
+            Action::Provision(offer, count, pods) => {
+                let growth = self.provision(&offer, count).await?;
+                status::scaled_up(&kubernetes, &pods, &growth).await;
+            }
             Action::Remove(departures) => self.remove(&kubernetes, &observation, departures),
         }
         self.mark_unneeded_nodes(&kubernetes, &observation).await
@@ -174,13 +180,8 @@ impl<C: Stored> Scanner<C> {
         Ok(())
     }
 
-    async fn grow(
-        &mut self,
-        kubernetes: &Kubernetes,
-        planned: &C,
-        increases: &[Increase],
-        pods: &[Arc<Pod>],
-    ) -> ClusterResult<()> {
+    /// Returns which pools grow for the pending pods, and by how many nodes.
+    async fn grow(&mut self, planned: &C, increases: &[Increase], pending: usize) -> ClusterResult<String> {
         let mut growths = Vec::new();
         for increase in increases {
             let pool = &increase.pool;
@@ -198,20 +199,14 @@ impl<C: Stored> Scanner<C> {
             begun.await?;
             self.planner.added = Some(self.now());
             let growth = format!("{} {pool} grows by {count} nodes", planned.terms().pool);
-            self.log(&format!("ScaleUp: {} pending pods, {growth}", pods.len()));
+            self.log(&format!("ScaleUp: {pending} pending pods, {growth}"));
             growths.push(growth);
         }
-        status::scaled_up(kubernetes, pods, &growths.join(", ")).await;
-        Ok(())
+        Ok(growths.join(", "))
     }
 
-    async fn provision(
-        &mut self,
-        kubernetes: &Kubernetes,
-        offer: &Offer,
-        count: usize,
-        pods: &[Arc<Pod>],
-    ) -> ClusterResult<()> {
+    /// Returns which pool grows, and by how many nodes.
+    async fn provision(&mut self, offer: &Offer, count: usize) -> ClusterResult<String> {
         let pool = &offer.pool;
         let begun = self.fleet.begin_on_pool(&self.key, pool, OperationKind::Autoscale, |cluster| {
             let Some(provisioner) = cluster.provisioner().filter(|_| !cluster.is_stopped()) else {
@@ -223,8 +218,7 @@ impl<C: Stored> Scanner<C> {
         let term = begun.await?.0.terms().pool;
         self.planner.added = Some(self.now());
         self.log(&format!("ScaleUp: {count} nodes of the size {} are provisioned", offer.size));
-        status::scaled_up(kubernetes, pods, &format!("{term} {pool} grows by {count} nodes")).await;
-        Ok(())
+        Ok(format!("{term} {pool} grows by {count} nodes"))
     }
 
     fn remove(&mut self, kubernetes: &Kubernetes, observation: &Observation, departures: Vec<Departure>) {

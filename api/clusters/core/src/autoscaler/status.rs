@@ -9,6 +9,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 
 use super::objects::{Node, Pod};
+use super::observation::Observation;
 use crate::cluster::events::Event;
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::objects::NAMESPACE;
@@ -43,14 +44,8 @@ impl Reporter {
     }
 
     /// Writes the ConfigMap if its content has changed. After a failure the next scan writes it.
-    pub async fn write_status(
-        &mut self,
-        kubernetes: &Kubernetes,
-        cluster: &dyn Profile,
-        nodes: &BTreeMap<Arc<str>, Node>,
-        is_healthy: bool,
-    ) {
-        let status = status_text(cluster, nodes, is_healthy);
+    pub async fn write_status(&mut self, kubernetes: &Kubernetes, observation: &Observation, is_healthy: bool) {
+        let status = status_text(&*observation.cluster, &observation.nodes, is_healthy);
         if status == self.status {
             return;
         }

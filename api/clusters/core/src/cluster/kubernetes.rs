@@ -215,14 +215,9 @@ impl Kubernetes {
     }
 
     /// Sets and removes taints by key and effect. Those that other clients set meanwhile stay, with their times.
-    pub(super) async fn change_taints(
-        &self,
-        node: &str,
-        set: &[NodeTaint],
-        removed: &[NodeTaint],
-    ) -> ClusterResult<()> {
+    pub(super) async fn change_taints(&self, node: &str, set: &[NodeTaint], unset: &[NodeTaint]) -> ClusterResult<()> {
         let is_named = |taint: &core::Taint| {
-            set.iter().chain(removed).any(|other| taint.key() == other.key && taint.effect() == other.effect)
+            set.iter().chain(unset).any(|other| taint.key() == other.key && taint.effect() == other.effect)
         };
         for _ in 0..TAINT_ATTEMPTS {
             let changed = async {

@@ -14,7 +14,7 @@ use super::table::RecordTable;
 use crate::advance::state::Advances;
 use crate::error::{ClusterError, ClusterResult};
 use crate::health::Failures;
-use crate::pool::NodeVm;
+use crate::pool::{NodeVm, PoolRecord};
 use crate::profile::Stored;
 
 /// Operations that wait to be driven; more wait in their requests.
@@ -106,5 +106,10 @@ impl<C: Stored> Fleet<C> {
     /// Changes a cluster's record, if it is still there.
     pub async fn change_cluster(&self, key: &str, change: impl FnOnce(&mut C)) -> ClusterResult<()> {
         self.clusters.update(key, change).await
+    }
+
+    /// The same for one of its pools.
+    pub(crate) async fn change_pool(&self, key: &str, pool: &str, change: fn(&mut PoolRecord)) -> ClusterResult<()> {
+        self.clusters.update(key, |cluster| cluster.pool_mut(pool).into_iter().for_each(change)).await
     }
 }

@@ -160,10 +160,7 @@ impl<C: Stored> Fleet<C> {
                 true => self.deallocate_vms(work, lost).await?,
                 false => self.remove_vms(work, lost).await?,
             }
-            let forget = |cluster: &mut C| {
-                cluster.pool_mut(&record.pool.name).into_iter().for_each(|record| record.lost_machines.clear());
-            };
-            self.change_cluster(work.key, forget).await?;
+            self.change_pool(work.key, &record.pool.name, |record| record.lost_machines.clear()).await?;
         }
         self.finish_vm_removals(work).await
     }

@@ -1,6 +1,6 @@
 //! Emptying nodes before they go, as `kubectl drain` does.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::error::{ClusterError, ClusterResult};
@@ -19,9 +19,9 @@ pub struct Drained {
 }
 
 impl Drained {
-    /// Nodes that still have pods.
-    pub fn blocked_nodes(&self) -> BTreeSet<String> {
-        self.blocked.keys().cloned().collect()
+    /// Whether a node stays, because it still has pods.
+    pub fn keeps(&self, node: &str) -> bool {
+        self.blocked.contains_key(node)
     }
 
     /// Whether all nodes are empty.

@@ -14,6 +14,7 @@ use crate::error::{ClusterError, ClusterResult};
 use crate::pool::{self, NodePhase, NodeVm, PoolRecord};
 use crate::profile::Stored;
 use crate::region::{Fleet, Work, now, step_failed};
+use drain::Drained;
 
 /// Nodes that an upgrade works on at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +62,7 @@ impl<C: Stored> Fleet<C> {
         let policy = cluster.network_policy();
         if self.vms_of(&cluster, name).iter().any(|vm| vm.network_policy != policy) {
             // A paused upgrade must not keep nodes that filter no traffic.
-            let resume = |cluster: &mut C| cluster.pool_mut(name).into_iter().for_each(|own| own.paused = false);
-            self.change_cluster(key, resume).await?;
+            self.change_pool(key, name, |record| record.paused = false).await?;
         }
         let mut undrainable = BTreeSet::new();
         loop {
@@ -81,20 +81,14 @@ impl<C: Stored> Fleet<C> {
                 self.remove_extra(work, record, extra).await?;
                 break;
             }
-            self.change_cluster(key, |cluster| {
-                for other in cluster.pools_mut().iter_mut().filter(|other| other.pool.name == name) {
-                    other.pool.provisioning_state = "Upgrading".into();
-                }
-            })
-            .await?;
+            self.change_pool(key, name, |record| record.pool.provisioning_state = "Upgrading".into()).await?;
             self.add_vms(key, name, batch.surge.min(next.len()).saturating_sub(extra.len()), true).await?;
             self.send_vms(key).await?;
             self.wait_ready(work).await?;
             failpoint::check("pool-upgrade/drain").map_err(step_failed)?;
             report(work, &next, "Drain", "Draining node").await;
-            let emptied = self.empty_batch(work, record, &next).await;
-            let kept = match emptied {
-                Ok(kept) => kept,
+            let drained = match self.empty_batch(work, record, &next).await {
+                Ok(drained) => drained,
                 Err(error) => {
                     // The nodes go on as they were.
                     for vm in &next {
@@ -103,7 +97,7 @@ impl<C: Stored> Fleet<C> {
                     return Err(error);
                 }
             };
-            let (kept, done): (Vec<NodeVm>, Vec<NodeVm>) = next.into_iter().partition(|vm| kept.contains(&vm.name));
+            let (kept, done): (Vec<NodeVm>, Vec<NodeVm>) = next.into_iter().partition(|vm| drained.keeps(&vm.name));
             self.quarantine(work, name, &kept).await?;
             undrainable.extend(kept.into_iter().map(|vm| vm.name));
             for vm in &done {
@@ -124,24 +118,19 @@ impl<C: Stored> Fleet<C> {
         Err(ClusterError::conflict("UpgradeFailed", message))
     }
 
-    /// Drains nodes and gives the workloads their time. Returns the nodes that stay because pods do not leave them.
-    async fn empty_batch(
-        &self,
-        work: Work<'_>,
-        record: &PoolRecord,
-        vms: &[NodeVm],
-    ) -> ClusterResult<BTreeSet<String>> {
+    /// Drains nodes and gives the workloads their time. Nodes may stay because pods do not leave them.
+    async fn empty_batch(&self, work: Work<'_>, record: &PoolRecord, vms: &[NodeVm]) -> ClusterResult<Drained> {
         if record.pool.is_spot() {
             // Spot nodes are evicted without a drain.
             work.kubernetes.cordon_all(&NodeVm::names(vms)).await?;
-            return self.soak(record, work.operation).await.map(|()| BTreeSet::new());
+            return self.soak(record, work.operation).await.map(|()| Drained::default());
         }
         let drained = self.drain(work, record, vms, &C::is_upgrade_forced).await?;
         if record.pool.upgrade_settings.undrainable_node_behavior != "Cordon" {
             drained.complete("UpgradeFailed")?;
         }
         self.soak(record, work.operation).await?;
-        Ok(drained.blocked_nodes())
+        Ok(drained)
     }
 
     /// Labels nodes that could not be drained. An extra node takes the place of each, and the pool's next operation

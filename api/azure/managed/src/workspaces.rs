@@ -183,11 +183,13 @@ impl Region {
         self.log_feeds.change(key, |record| Ok(record.take_if(|present| *present == *feed))).await.map(drop)
     }
 
-    async fn archive_before_deletion(&self, feed: &Arc<Feed>) -> ArmResult<()> {
-        match self.update_archive(feed).await {
-            Err(error) if error.prevents_deletion() => return Err(ArmError::internal(error.to_string())),
-            Err(error) => tracing::warn!(%error, "a workspace loses logs of {}", feed.resource_id),
-            Ok(()) => {}
+    async fn archive_before_deletion(&self, feeds: &[(String, Arc<Feed>)]) -> ArmResult<()> {
+        for (_, feed) in feeds {
+            match self.update_archive(feed).await {
+                Err(error) if error.prevents_deletion() => return Err(ArmError::internal(error.to_string())),
+                Err(error) => tracing::warn!(%error, "a workspace loses logs of {}", feed.resource_id),
+                Ok(()) => {}
+            }
         }
         Ok(())
     }
@@ -200,9 +202,7 @@ impl Region {
         let Some(folder) = self.logs.log_folder(&cluster.uid).filter(|_| !feeds.is_empty()) else { return Ok(()) };
 
         // An archive that cannot be written shows while the cluster still serves.
-        for (_, feed) in &feeds {
-            self.archive_before_deletion(feed).await?;
-        }
+        self.archive_before_deletion(&feeds).await?;
         self.host.stop(&cluster.uid).await;
 
         let sources = Sources {
@@ -215,10 +215,7 @@ impl Region {
         if let Ok(Err(error)) = collected {
             tracing::warn!(%error, "the last lines of cluster {} are lost", cluster.name);
         }
-        for (_, feed) in &feeds {
-            self.archive_before_deletion(feed).await?;
-        }
-        Ok(())
+        self.archive_before_deletion(&feeds).await
     }
 }
 

@@ -12,3 +12,8 @@ pub struct CatalogueError {
     pub column: String,
     pub why: String,
 }
+
+/// An error that is about no single column.
+pub(super) fn unreadable(file: &str, line: Option<usize>, why: String) -> CatalogueError {
+    CatalogueError { file: file.into(), line, column: String::new(), why }
+}

@@ -24,6 +24,7 @@ pub use price::{NanoUsd, VmPrice};
 pub use size::{Os, VmSize};
 
 use crate::error::{ArmError, ArmResult};
+use error::unreadable;
 use table::CsvTable;
 
 /// Region whose disk prices are used where a region has none of its own.
@@ -53,10 +54,6 @@ fn embedded(file: &str) -> &'static [u8] {
     }
 }
 
-fn unreadable(file: &str, why: String) -> CatalogueError {
-    CatalogueError { file: file.into(), line: None, column: String::new(), why }
-}
-
 /// All sizes, disks and prices.
 pub struct Catalogue {
     /// By name in lower case.
@@ -84,7 +81,7 @@ impl Catalogue {
     /// The file, line and column of the first value that cannot be used.
     pub fn load(folder: &Path) -> Result<Catalogue, CatalogueError> {
         if !folder.is_dir() {
-            return Err(unreadable(&folder.display().to_string(), "is not a folder".into()));
+            return Err(unreadable(&folder.display().to_string(), None, "is not a folder".into()));
         }
         Catalogue::from_files(|name| {
             let path = folder.join(name);
@@ -109,7 +106,7 @@ impl Catalogue {
         let content = |name: &'static str| match file(name) {
             Ok(content) => Ok(content),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(embedded(name).to_vec()),
-            Err(error) => Err(unreadable(name, error.to_string())),
+            Err(error) => Err(unreadable(name, None, error.to_string())),
         };
 
         let mut sizes = size::read_sizes(&CsvTable::read(SIZES, &content(SIZES)?, size::SIZE_COLUMNS)?)?;

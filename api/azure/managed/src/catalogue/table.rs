@@ -3,7 +3,7 @@
 
 use kelson_common::text::decode;
 
-use super::error::CatalogueError;
+use super::error::{CatalogueError, unreadable};
 
 /// Lines above the header that are passed over, empty ones not counted.
 const MAX_TITLE_LINES: usize = 10;
@@ -37,13 +37,13 @@ impl<'a> CsvTable<'a> {
     /// # Errors
     /// If the text cannot be decoded, a quote stays open, a column is missing, or a row has another number of fields.
     pub fn read(file: &'a str, content: &[u8], columns: &[&'static str]) -> Result<CsvTable<'a>, CatalogueError> {
-        let error = |line, why| CatalogueError { file: file.into(), line, column: String::new(), why };
+        let error = |line, why| unreadable(file, line, why);
         let text = decode(content).map_err(|why| error(None, why.to_string()))?;
         // Spreadsheets on old Macs end lines with a carriage return alone.
         let text = if text.contains('\n') { text } else { text.replace('\r', "\n").into() };
         let header = text.lines().find(|line| is_header(line, columns[0])).unwrap_or_default();
         let separator = SEPARATORS.into_iter().max_by_key(|mark| header.matches(*mark).count()).unwrap_or(',');
-        let mut rows = read_rows(&text, separator).map_err(|failure| error(Some(failure.line), failure.why))?;
+        let mut rows = read_rows(file, &text, separator)?;
         rows.retain(|row| row.fields.iter().any(|field| !field.is_empty()));
 
         let find = |row: &Row, name: &str| row.fields.iter().position(|field| field.eq_ignore_ascii_case(name));
@@ -143,14 +143,8 @@ impl CsvRecord<'_> {
     }
 }
 
-/// A text that is not CSV.
-struct SyntaxError {
-    line: usize,
-    why: String,
-}
-
 /// Rows of fields without surrounding spaces, each with the line where it begins. `separator` is ASCII.
-fn read_rows(text: &str, separator: char) -> Result<Vec<Row>, SyntaxError> {
+fn read_rows(file: &str, text: &str, separator: char) -> Result<Vec<Row>, CatalogueError> {
     // The reader takes a quote for text if a space is before it, as in `a, "b"`. Such spaces also go where the sequence
     // is inside of a quoted field; no name or number has it.
     let pieces = text.split_inclusive([separator, '\n']);
@@ -168,7 +162,7 @@ fn read_rows(text: &str, separator: char) -> Result<Vec<Row>, SyntaxError> {
     let mut rows = Vec::new();
     let mut last_field_line = 1;
     for record in reader.records() {
-        let record = record.map_err(|error| SyntaxError { line: last_field_line, why: error.to_string() })?;
+        let record = record.map_err(|error| unreadable(file, Some(last_field_line), error.to_string()))?;
         // The position of a record is before the empty lines above it.
         let (offset, line) = record.position().map_or((0, 1), |at| (at.byte() as usize, at.line() as usize));
         let empty_lines = text.as_bytes()[offset..].iter().take_while(|byte| **byte == b'\n').count();
@@ -179,7 +173,7 @@ fn read_rows(text: &str, separator: char) -> Result<Vec<Row>, SyntaxError> {
         last_field_line = line + record.iter().rev().skip(1).map(|field| field.matches('\n').count()).sum::<usize>();
         rows.push(Row { line, fields: record.iter().map(|field| field.trim().to_owned()).collect() });
     }
-    Err(SyntaxError { line: last_field_line, why: "the quote that opens here is never closed".into() })
+    Err(unreadable(file, Some(last_field_line), "the quote that opens here is never closed".into()))
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Cluster {
         cluster.take_version(before, version.as_ref())?;
         cluster.take_sku(before, request.catalogue, request.now)?;
         cluster.upgrade_managed_pools(request.catalogue, request.now)?;
-        cluster.take_pools(before, pools.as_ref(), request)?;
+        cluster.take_pools(before.is_none(), pools.as_ref(), request)?;
         cluster.take_pod_range_change(before, request.now)?;
         cluster.check_references(before)?;
         Ok(cluster)
@@ -236,12 +236,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn take_pools(
-        &mut self,
-        before: Option<&Cluster>,
-        requested: Option<&Value>,
-        request: &ClusterRequest<'_>,
-    ) -> ArmResult<()> {
+    fn take_pools(&mut self, is_new: bool, requested: Option<&Value>, request: &ClusterRequest<'_>) -> ArmResult<()> {
         let requested = match requested {
             None | Some(Value::Null) => &[][..],
             Some(Value::Array(pools)) => AgentPoolProfile::of_slice(pools),
@@ -255,7 +250,7 @@ impl Cluster {
             self.check_user_pool(name)?;
             // The first pool of a cluster is a system pool where the request does not say.
             let mut properties = properties.clone();
-            if before.is_none() && requested.len() == 1 && properties.get("mode").is_none_or(Value::is_null) {
+            if is_new && requested.len() == 1 && properties.get("mode").is_none_or(Value::is_null) {
                 properties.insert("mode".into(), "System".into());
             }
             self.put_pool(name, &properties, request.catalogue, request.now)?;

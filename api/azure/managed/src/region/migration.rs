@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::Region;
-use super::unenforced::is_unenforced;
+use super::resources::is_unenforced;
 use crate::cluster::Cluster;
 use crate::error::ArmResult;
 use crate::resource::{InlineChild, ResourceId, deployment};

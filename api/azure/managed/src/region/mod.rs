@@ -1,11 +1,9 @@
 //! A region: its records, and the operations that change its clusters.
 
 mod authorization;
-mod control_plane;
 mod custom_roles;
 mod deleted_vaults;
 mod group;
-mod group_deletion;
 mod linked_access;
 mod links;
 mod locks;
@@ -18,7 +16,6 @@ pub(crate) mod reservations;
 mod resources;
 mod tags;
 pub(crate) mod throttle;
-pub(crate) mod unenforced;
 mod usage;
 mod usage_record;
 mod vaults;
@@ -266,10 +263,8 @@ impl Region {
     /// `ErrCode_InsufficientVCPUQuota`.
     pub(crate) fn check_quota(&self, key: &str, cluster: &dyn Profile) -> Result<(), ArmError> {
         let others = self.clusters.list("").into_iter().filter(|(other, _)| other != key);
-        let used: u64 = others
-            .filter(|(_, other)| other.location == cluster.location())
-            .map(|(_, c)| self.counted_cores(&*c))
-            .sum();
+        let near = others.filter(|(_, other)| other.location == cluster.location());
+        let used: u64 = near.map(|(_, other)| self.counted_cores(&*other)).sum();
         let wanted = self.counted_cores(cluster);
         let limit = self.config.core_quota;
         if wanted == 0 || used + wanted <= limit {

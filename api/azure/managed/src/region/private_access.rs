@@ -8,7 +8,7 @@ use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Region;
-use crate::cluster::{AuthorizedRanges, Cluster, ClusterRecord, PrivateAddress, PrivateZone, invalid_access};
+use crate::cluster::{Cluster, ClusterRecord, PrivateAddress, PrivateZone, invalid_access};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{GATEWAY, NODE_SUBNET};
 use crate::resource::documents::{AddressSpace, PRIVATE_ZONES, Properties, Resource, SUBNETS};
@@ -45,15 +45,6 @@ fn is_zone_name(cluster: &Cluster, name: &str) -> bool {
 }
 
 impl Region {
-    /// The clients that the port of a cluster serves. Without public access these are none, unless the host is
-    /// connected to the cluster's network.
-    pub(crate) fn served_clients(&self, cluster: &Cluster) -> AuthorizedRanges {
-        match &cluster.extensions.private_address {
-            Some(own) if self.host.is_connected_to(own.address) => cluster.configured_ranges(),
-            _ => cluster.authorized_ranges(),
-        }
-    }
-
     /// Gives an API server its private address, once for each subnet.
     ///
     /// # Errors

@@ -10,7 +10,6 @@ use serde_json::Value;
 use super::Region;
 use super::clock::now_text;
 use super::outbound::MANAGED_TAG;
-use super::unenforced::is_unenforced;
 use crate::catalogue::normalize_region;
 use crate::error::{ArmError, ArmResult};
 use crate::resource::documents::{Properties, PublicIpAddressProperties, Resource};
@@ -20,6 +19,23 @@ use crate::secrets;
 /// Public addresses come from 198.18.0.0/15, which the internet does not route (RFC 2544).
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 const ADDRESSES: u32 = (1 << 17) - 2;
+
+/// Types, in lower case, that are not enforced: they restrict access, or promise to run or change something.
+const UNENFORCED: [&str; 8] = [
+    "microsoft.authorization/denyassignments",
+    "microsoft.authorization/policyassignments",
+    "microsoft.containerservice/deploymentsafeguards",
+    "microsoft.containerservice/managedclusters/managednamespaces",
+    "microsoft.containerservice/managedclusters/privateendpointconnections",
+    "microsoft.resources/deploymentscripts",
+    "microsoft.resources/deploymentstacks",
+    "microsoft.resources/tags",
+];
+
+/// Whether a stored resource has a type that restricts access and is not enforced.
+pub(super) fn is_unenforced(resource: &Value) -> bool {
+    UNENFORCED.iter().any(|kind| Resource::of(resource).is(kind))
+}
 
 impl Region {
     /// A resource by its id, in any letter case. An id from a document goes through [`Region::resolve`].

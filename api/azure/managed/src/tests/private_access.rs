@@ -67,7 +67,8 @@ async fn a_private_cluster_has_an_endpoint_a_zone_and_no_public_port() {
     let back = access(json!({"privateDNSZone": "system"}));
     assert_eq!(api.code("PUT", CLUSTER, back).await, "400 PropertyChangeNotAllowed");
     api.ok("POST", &format!("{CLUSTER}/fork"), json!({"name": "copy"})).await;
-    assert!(!api.region.served_clients(&api.region.cluster("g/copy").unwrap()).is_open(), "a fork is private, too");
+    let clients = api.region.provider().unwrap().served_clients(&api.region.cluster("g/copy").unwrap());
+    assert!(!clients.is_open(), "a fork is private, too");
 }
 
 #[tokio::test]

@@ -1,21 +1,16 @@
 //! One run: one workload on one side.
 
-mod catch_up;
-mod growth;
-mod large;
-mod lease;
 mod list;
-mod overload;
+mod members;
+mod puts;
 mod requests;
-mod restart;
 mod watch;
-mod written;
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::data::{KEY_LENGTH, everything};
-use crate::source::{Fill, decode};
+use crate::source::{Fill, Put, decode};
 use crate::{ConnectionPool, Failures, Load, Method, Outcome, Pacing, RunControl, Source, frame};
 use anyhow::{Context, Result, ensure};
 use kelson_wire::pb::etcdserverpb::{DeleteRangeRequest, RangeRequest, RangeResponse};
@@ -94,11 +89,12 @@ struct Cost {
 }
 
 impl Cost {
-    /// Notes the CPU of each of `operations`.
-    fn note(&self, figures: &mut Figures, operations: f64) {
-        figures.set("client_cpu_us", self.client_seconds * 1e6 / operations);
+    /// Notes the rate of `operations`, and the CPU of each.
+    fn note(&self, figures: &mut Figures, operations: u64, elapsed: Duration) {
+        note_rate(figures, operations, elapsed);
+        figures.set("client_cpu_us", self.client_seconds * 1e6 / operations as f64);
         if let Some(seconds) = self.cpu_seconds {
-            figures.set("cpu_us", seconds * 1e6 / operations);
+            figures.set("cpu_us", seconds * 1e6 / operations as f64);
         }
     }
 
@@ -164,7 +160,17 @@ fn clients<S: Source + 'static>(count: usize, make: impl Fn(usize) -> S) -> Sour
     (0..count).map(|client| Box::new(make(client)) as Box<dyn Source>).collect()
 }
 
+/// `rate` requests a second for `seconds`; at least one.
+fn open_loop(rate: f64, seconds: f64) -> Pacing {
+    Pacing::Open { rate, operations: ((rate * seconds) as u64).max(1) }
+}
+
 impl Run<'_> {
+    /// The workload's clients, which put to random keys of `folder`.
+    fn writers(&self, folder: &'static str) -> Sources {
+        clients(self.workload.clients, |_| Put { folder, keys: self.workload.keys, length: self.workload.length })
+    }
+
     /// A load whose every request is to be answered.
     fn usual(&self, pace: Pacing) -> Load {
         Load {
@@ -196,6 +202,11 @@ impl Run<'_> {
         let answered = outcome.answered;
         ensure!(answered == total, "{what}: {answered} of {total} requests were answered, and none was refused");
         Ok((outcome, sources))
+    }
+
+    fn warm_up(&mut self, sources: Sources) -> Result<Sources> {
+        let pace = Pacing::Closed { operations: self.workload.operations.div_ceil(WARM_UP) };
+        self.load("warming up", pace, sources).map(|(_, sources)| sources)
     }
 
     /// Writes keys `from..to`, each once.
@@ -232,8 +243,7 @@ impl Run<'_> {
     /// The rate, cost and latencies of a closed loop, and the memory after it.
     fn peak_figures(&self, outcome: &Outcome, cost: &Cost) -> Result<Figures> {
         let mut figures = Figures::default();
-        note_peak(&mut figures, outcome);
-        cost.note(&mut figures, outcome.answered as f64);
+        cost.note(&mut figures, outcome.answered, outcome.elapsed);
         figures.set_latency(LATENCY, &outcome.latencies);
         self.note_memory(&mut figures)?;
         Ok(figures)
@@ -255,11 +265,10 @@ impl Run<'_> {
     }
 }
 
-/// Notes what a closed loop found.
-fn note_peak(figures: &mut Figures, outcome: &Outcome) {
-    figures.set("operations", outcome.answered as f64);
-    figures.set("seconds", outcome.elapsed.as_secs_f64());
-    figures.set("throughput", outcome.throughput());
+fn note_rate(figures: &mut Figures, operations: u64, elapsed: Duration) {
+    figures.set("operations", operations as f64);
+    figures.set("seconds", elapsed.as_secs_f64());
+    figures.set("throughput", operations as f64 / elapsed.as_secs_f64().max(1e-9));
 }
 
 /// The latencies of writes during other work and without it.

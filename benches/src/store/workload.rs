@@ -89,6 +89,8 @@ const USUAL: Workload = Workload {
     seconds: 5.0,
     rate: 0.0,
 };
+/// The same without an open loop.
+const CLOSED_ONLY: Workload = Workload { seconds: 0.0, ..USUAL };
 
 /// Every workload, in the order of the report.
 pub const WORKLOADS: &[Workload] = &[
@@ -100,14 +102,7 @@ pub const WORKLOADS: &[Workload] = &[
         clients: 1_000,
         ..USUAL
     },
-    Workload {
-        name: "put-1-client",
-        about: "puts of 1 KiB, one client",
-        clients: 1,
-        operations: 5_000,
-        seconds: 0.0,
-        ..USUAL
-    },
+    Workload { name: "put-1-client", about: "puts of 1 KiB, one client", clients: 1, operations: 5_000, ..CLOSED_ONLY },
     Workload {
         name: "get",
         about: "linearizable gets of 1 KiB, 256 clients on 1 connection",
@@ -139,8 +134,7 @@ pub const WORKLOADS: &[Workload] = &[
         clients: 1,
         keys: 100_000,
         operations: 20,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "list-pages",
@@ -149,8 +143,7 @@ pub const WORKLOADS: &[Workload] = &[
         clients: 4,
         keys: 100_000,
         operations: 2_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "list-under-writes",
@@ -189,8 +182,7 @@ pub const WORKLOADS: &[Workload] = &[
         clients: 16,
         keys: 100_000,
         operations: 200_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "restart",
@@ -200,8 +192,7 @@ pub const WORKLOADS: &[Workload] = &[
         keys: 1_000_000,
         length: 256,
         operations: 1_000_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "put-growth",
@@ -210,8 +201,7 @@ pub const WORKLOADS: &[Workload] = &[
         keys: 1_000_000,
         length: 256,
         operations: 200_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "overload",
@@ -238,8 +228,7 @@ pub const WORKLOADS: &[Workload] = &[
         kind: Kind::Written,
         clients: 64,
         operations: 200_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
     Workload {
         name: "put-delay",
@@ -266,8 +255,7 @@ pub const WORKLOADS: &[Workload] = &[
         kind: Kind::Start,
         keys: 8_000_000_000 / 1_024,
         operations: 20_000,
-        seconds: 0.0,
-        ..USUAL
+        ..CLOSED_ONLY
     },
 ];
 

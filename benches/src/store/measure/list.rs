@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::source::{List, Pages, Put};
+use crate::source::{List, Pages};
 use crate::{Outcome, Pacing, RunControl};
 use anyhow::{Context, Result, anyhow};
 
-use super::{FOLDER, Run, Sources, WARM_UP, clients, note_peak, note_slowdown};
+use super::{FOLDER, Run, Sources, clients, note_rate, note_slowdown, open_loop};
 use crate::report::figures::Figures;
 use crate::store::workload::{Kind, Workload};
 
@@ -19,8 +19,7 @@ impl Run<'_> {
             Kind::Pages { limit } => clients(count, |_| Pages::new(FOLDER, keys, limit)),
             _ => clients(count, |_| List { folder: FOLDER, keys }),
         };
-        let (_, sources) =
-            self.load("warming up", Pacing::Closed { operations: operations.div_ceil(WARM_UP) }, sources)?;
+        let sources = self.warm_up(sources)?;
         let meter = self.meter()?;
         let (outcome, _) = self.load("closed loop", Pacing::Closed { operations }, sources)?;
         self.peak_figures(&outcome, &self.cost(&meter)?)
@@ -28,14 +27,14 @@ impl Run<'_> {
 
     /// Puts at a fixed rate, first alone, then while one client lists the folder beside theirs without a pause.
     pub fn list_under_writes(&mut self) -> Result<Figures> {
-        let Workload { keys, length, clients: count, seconds, rate, .. } = self.workload;
+        let Workload { keys, clients: count, seconds, rate, .. } = self.workload;
         self.fill(0, keys)?;
         // Of the same connection a put would wait for the list's bytes before it.
         let listing = self.server.connect(1, 1, self.bench.deadline)?;
         // Both clients are on this machine: how long one reads a list is not to be in the latency of the other's puts.
         listing.on_each_thread(self.bench.lower_priority);
-        let pace = Pacing::Open { rate, operations: ((rate * seconds) as u64).max(1) };
-        let sources = clients(count, |_| Put { folder: "writes", keys, length });
+        let pace = open_loop(rate, seconds);
+        let sources = self.writers("writes");
         let (_, sources) = self.load("warming up", Pacing::Closed { operations: 4 * count as u64 }, sources)?;
         let meter = self.meter()?;
         let (idle, sources) = self.load("writes alone", pace, sources)?;
@@ -64,7 +63,7 @@ impl Run<'_> {
         let (lists, _) = lists.context("listing beside writes (see --deadline and --scale)")?;
 
         let mut figures = Figures::default();
-        note_peak(&mut figures, &lists);
+        note_rate(&mut figures, lists.answered, lists.elapsed);
         figures.set("rate", rate);
         note_slowdown(&mut figures, &busy, &idle);
         // What the writes cost anyhow is not the lists'.

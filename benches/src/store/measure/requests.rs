@@ -1,19 +1,25 @@
-//! Single requests: the peak by a closed loop, latencies by an open one.
+//! Single requests and keep-alives of leases: the peak by a closed loop, latencies by an open one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::source::{Get, Guarded, Mixed, Put};
-use crate::{Pacing, Watch};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
-use super::{FOLDER, LATENCY, Run, Sources, WARM_UP, clients, note_peak};
+use super::{FILLERS, FOLDER, LATENCY, Run, Sources, WARM_UP, clients, open_loop};
+use crate::lease::{Grant, KeepAlive, Revoke};
 use crate::report::figures::Figures;
+use crate::source::{Get, Guarded, Mixed};
 use crate::store::server::revision;
 use crate::store::workload::{Kind, Workload};
+use crate::{Outcome, Pacing, Watch};
 
 /// Keys of each client of the guarded updates.
 const OWN_KEYS: usize = 8;
+
+/// Seconds that a lease lives: longer than any run.
+const TTL: i64 = 7 * 24 * 3_600;
+/// Keep-alives of each stream that wait for their answers.
+const IN_FLIGHT: usize = 16;
 
 impl Run<'_> {
     /// Warm-up, closed loop, open loop.
@@ -25,30 +31,25 @@ impl Run<'_> {
             self.fill(0, keys)?;
         }
         let watch = Watch { folder, streams: 1, each: 1 };
-        let watching = match kind {
-            Kind::Guarded => Some(self.pool.watch(watch, self.bench.deadline)?),
-            _ => None,
-        };
+        let watching = (kind == Kind::Guarded).then(|| self.pool.watch(watch, self.bench.deadline)).transpose()?;
         let sources: Sources = match kind {
             Kind::Get { serializable } => clients(count, |_| Get { folder, keys, length, serializable }),
             Kind::Mixed => clients(count, |_| Mixed::new(folder, keys, length)),
             Kind::Guarded => {
                 clients(count, |client| Guarded::new(folder, client as u64, OWN_KEYS, length, written.clone()))
             }
-            _ => clients(count, |_| Put { folder, keys, length }),
+            _ => self.writers(folder),
         };
         let first_revision = revision(&self.pool)?;
         let first = self.next;
-        let (_, sources) =
-            self.load("warming up", Pacing::Closed { operations: operations.div_ceil(WARM_UP) }, sources)?;
+        let sources = self.warm_up(sources)?;
 
         let meter = self.meter()?;
         let begun = self.next;
         let (peak, sources) = self.load("closed loop", Pacing::Closed { operations }, sources)?;
         let cost = self.cost(&meter)?;
         let mut figures = Figures::default();
-        note_peak(&mut figures, &peak);
-        cost.note(&mut figures, peak.answered as f64);
+        cost.note(&mut figures, peak.answered, peak.elapsed);
         let puts = |numbers: std::ops::Range<u64>| match kind {
             Kind::Get { .. } => 0,
             Kind::Mixed => numbers.filter(|number| !Mixed::reads(*number)).count() as u64,
@@ -58,8 +59,7 @@ impl Run<'_> {
 
         if seconds > 0.0 {
             let rate = rate.unwrap_or(peak.throughput() * self.bench.share).max(1.0);
-            let operations = ((rate * seconds) as u64).max(1);
-            let (open, _) = self.load("open loop", Pacing::Open { rate, operations }, sources)?;
+            let (open, _) = self.load("open loop", open_loop(rate, seconds), sources)?;
             figures.set("rate", rate);
             figures.set_latency(LATENCY, &open.latencies);
             figures.set_latency(["peak_p50_ms", "peak_p99_ms", "peak_p99_9_ms"], &peak.latencies);
@@ -85,5 +85,27 @@ impl Run<'_> {
             figures.set_latency(["event_p50_ms", "event_p99_ms", "event_p99_9_ms"], &watching.seen.latencies()?);
         }
         Ok(figures)
+    }
+
+    /// Grants as many leases as the workload has keys, then keeps random ones alive.
+    pub fn keep_alive(&mut self) -> Result<Figures> {
+        let Workload { keys: leases, clients: streams, operations, .. } = self.workload;
+        self.load("granting", Pacing::Closed { operations: leases }, clients(FILLERS, |_| Grant { ttl: TTL }))?;
+        let keep = KeepAlive { leases, streams, in_flight: IN_FLIGHT };
+        self.kept("warming up", operations.div_ceil(WARM_UP), keep)?;
+        let meter = self.meter()?;
+        let outcome = self.kept("closed loop", operations, keep)?;
+        let figures = self.peak_figures(&outcome, &self.cost(&meter)?)?;
+        if self.server.usage()?.is_none() {
+            self.next = 0;
+            self.load("revoking", Pacing::Closed { operations: leases }, clients(FILLERS, |_| Revoke))?;
+        }
+        Ok(figures)
+    }
+
+    fn kept(&self, what: &str, operations: u64, keep: KeepAlive) -> Result<Outcome> {
+        let load = self.usual(Pacing::Closed { operations });
+        let kept = self.pool.keep_alive(load, keep, &mut self.tick(what, operations));
+        kept.with_context(|| format!("{what} (see --deadline and --scale)"))
     }
 }

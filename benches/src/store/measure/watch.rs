@@ -2,11 +2,10 @@
 
 use std::time::Instant;
 
-use crate::source::Put;
 use crate::{Pacing, Watch, Watching};
 use anyhow::{Context, Result, bail, ensure};
 
-use super::{FOLDER, LATENCY, PAUSE, Run, clients};
+use super::{FOLDER, LATENCY, PAUSE, Run, open_loop};
 use crate::report::figures::Figures;
 use crate::store::workload::Workload;
 
@@ -32,11 +31,11 @@ impl Run<'_> {
     /// Puts under one prefix that many watch: as many as reach every watcher; then at a fixed rate; then as many as the
     /// server takes, however far the watchers fall behind.
     pub fn fan_out(&mut self, watchers: usize, rate: Option<f64>) -> Result<Figures> {
-        let Workload { keys, length, clients: count, operations, seconds, .. } = self.workload;
+        let Workload { operations, seconds, .. } = self.workload;
         let watch = Watch { folder: FOLDER, streams: watchers.div_ceil(EACH), each: EACH };
         let each = (watch.streams * watch.each) as u64;
         let watching = self.pool.watch(watch, self.bench.deadline)?;
-        let sources = clients(count, |_| Put { folder: FOLDER, keys, length });
+        let sources = self.writers(FOLDER);
 
         let meter = self.meter()?;
         let began = Instant::now();
@@ -44,50 +43,44 @@ impl Run<'_> {
         self.next += operations;
         let told = self.pool.run_in_step(load, sources, &watching, &mut self.tick("closed loop", operations));
         let (_, sources) = told.context("closed loop (see --deadline and --scale)")?;
-        self.await_events(&watching, each * operations)?;
+        let events = each * operations;
+        self.await_events(&watching, events)?;
         let cost = self.cost(&meter)?;
         let took = began.elapsed();
-        let events = (each * operations) as f64;
         let mut figures = Figures::default();
-        figures.set("operations", events);
-        figures.set("seconds", took.as_secs_f64());
-        figures.set("throughput", events / took.as_secs_f64());
-        cost.note(&mut figures, events);
+        cost.note(&mut figures, events, took);
         figures.set_latency(["peak_p50_ms", "peak_p99_ms", "peak_p99_9_ms"], &watching.seen.latencies()?);
 
         let rate = rate.unwrap_or(operations as f64 / took.as_secs_f64() * self.bench.share).max(1.0);
-        let more = ((rate * seconds) as u64).max(1);
-        let (_, sources) = self.load("open loop", Pacing::Open { rate, operations: more }, sources)?;
-        self.await_events(&watching, each * (operations + more))?;
+        let pace = open_loop(rate, seconds);
+        let (_, sources) = self.load("open loop", pace, sources)?;
+        self.await_events(&watching, each * (operations + pace.operations()))?;
         figures.set("rate", rate);
         figures.set_latency(LATENCY, &watching.seen.latencies()?);
 
         let began = Instant::now();
         self.load("flood", Pacing::Closed { operations }, sources)?;
-        self.await_events(&watching, each * (2 * operations + more))?;
-        figures.set("flood_throughput", events / began.elapsed().as_secs_f64());
+        self.await_events(&watching, each * (2 * operations + pace.operations()))?;
+        figures.set("flood_throughput", events as f64 / began.elapsed().as_secs_f64());
         self.note_memory(&mut figures)?;
         Ok(figures)
     }
 
     /// Puts at a modest fixed rate: from when each was due to its delivery.
     pub fn watch_latency(&mut self, watchers: usize) -> Result<Figures> {
-        let Workload { keys, length, clients: count, seconds, rate, .. } = self.workload;
+        let Workload { seconds, rate, .. } = self.workload;
         let watch = Watch { folder: FOLDER, streams: watchers, each: 1 };
         let watching = self.pool.watch(watch, self.bench.deadline)?;
-        let sources = clients(count, |_| Put { folder: FOLDER, keys, length });
-        let operations = ((rate * seconds) as u64).max(1);
-        let events = operations * watchers as u64;
+        let sources = self.writers(FOLDER);
+        let pace = open_loop(rate, seconds);
+        let events = pace.operations() * watchers as u64;
         let meter = self.meter()?;
-        let (open, _) = self.load("open loop", Pacing::Open { rate, operations }, sources)?;
+        let (open, _) = self.load("open loop", pace, sources)?;
         self.await_events(&watching, events)?;
         let cost = self.cost(&meter)?;
         let mut figures = Figures::default();
-        figures.set("operations", events as f64);
-        figures.set("seconds", open.elapsed.as_secs_f64());
-        figures.set("throughput", events as f64 / open.elapsed.as_secs_f64());
         figures.set("rate", rate);
-        cost.note(&mut figures, events as f64);
+        cost.note(&mut figures, events, open.elapsed);
         figures.set_latency(LATENCY, &watching.seen.latencies()?);
         figures.set_latency(["put_p50_ms", "put_p99_ms", "put_p99_9_ms"], &open.latencies);
         self.note_memory(&mut figures)?;

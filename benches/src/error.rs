@@ -58,3 +58,8 @@ pub enum Error {
     #[error("interrupted")]
     Interrupted,
 }
+
+/// Fails with [`Error::Answer`] unless a response is as expected.
+pub(crate) fn check_answer(is_expected: bool, why: impl FnOnce() -> String) -> Result<(), Error> {
+    if is_expected { Ok(()) } else { Err(Error::Answer(why())) }
+}

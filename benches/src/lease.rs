@@ -12,7 +12,7 @@ use crate::connection::{Connection, Method};
 use crate::connection_pool::{ConnectionPool, Tick};
 use crate::data::scatter;
 use crate::drive::{Call, Lane, Load, Outcome, Source};
-use crate::error::Error;
+use crate::error::{Error, check_answer};
 use crate::frame::{Keep, frame};
 use crate::source::decode;
 
@@ -38,10 +38,7 @@ impl Source for Grant {
 
     fn answered(&mut self, message: Bytes) -> Result<(), Error> {
         let answer: LeaseGrantResponse = decode(message)?;
-        match answer.ttl >= self.ttl {
-            true => Ok(()),
-            false => Err(Error::Answer(format!("a lease of {} s was granted for {} s", self.ttl, answer.ttl))),
-        }
+        check_answer(answer.ttl >= self.ttl, || format!("a lease of {} s was granted for {} s", self.ttl, answer.ttl))
     }
 }
 

@@ -1,17 +1,12 @@
 //! Request generators for the benchmarks.
 
-mod bulk;
-mod get;
 mod list;
-mod mixed;
-mod put;
+mod single;
 mod txn;
 
-pub(crate) use bulk::BulkFill;
-pub use get::Get;
 pub use list::{List, Pages};
-pub use mixed::Mixed;
-pub use put::{Fill, Put};
+pub use single::{Fill, Get, Mixed, Put};
+pub(crate) use txn::BulkFill;
 pub use txn::Guarded;
 
 use bytes::Bytes;

@@ -14,7 +14,7 @@ use crate::connection::{Connection, Method, Parts, Receiving, Sending};
 use crate::connection_pool::{AbortOnDrop, ConnectionPool, Tick};
 use crate::data::{age, range, stamp};
 use crate::drive::{Load, Outcome, Source};
-use crate::error::Error;
+use crate::error::{Error, check_answer};
 use crate::frame::frame;
 use crate::schedule::{histogram, record};
 use crate::source::decode;
@@ -170,10 +170,8 @@ async fn create(connection: &mut Connection, watch: Watch) -> Result<(Sending, R
     }
     for _ in 0..watch.each {
         let message = receiving.next().await?.ok_or_else(|| Error::Answer("the server ended a watch stream".into()))?;
-        let answer: WatchResponse = decode(message)?;
-        if !answer.created || answer.canceled {
-            return Err(Error::Answer(format!("a watch was not created: {:?}", answer.cancel_reason)));
-        }
+        let WatchResponse { created, canceled, cancel_reason, .. } = decode(message)?;
+        check_answer(created && !canceled, || format!("a watch was not created: {cancel_reason:?}"))?;
     }
     Ok((sending, receiving))
 }

@@ -263,9 +263,7 @@ fn preempt(cluster: &mut Cluster, pods: &[Pod]) -> usize {
         if matches!(decision, Decision::Unschedulable(_))
             && let Ok(found) = cluster.preempt(pod)
         {
-            found.victims.iter().for_each(|victim| {
-                cluster.remove_pod(*victim);
-            });
+            found.victims.iter().for_each(|victim| _ = cluster.remove_pod(*victim));
             cluster.nominate(pod, found.node);
         }
     }

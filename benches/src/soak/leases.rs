@@ -57,9 +57,8 @@ async fn hold(traffic: &Traffic, number: u64) -> Result<()> {
 
     if is_alive && number.is_multiple_of(2) {
         // A repeated request does not find the lease.
-        was_found::<LeaseRevokeResponse>(
-            client.call(target, Method::LeaseRevoke.path(), &LeaseRevokeRequest { id }).await,
-        )?;
+        let revoked = client.call(target, Method::LeaseRevoke.path(), &LeaseRevokeRequest { id }).await;
+        was_found::<LeaseRevokeResponse>(revoked)?;
         ensure!(!exists(traffic, target, &key).await?, "the key exists after the revocation");
         traffic.totals.lock().revoked_leases += 1;
         return Ok(());

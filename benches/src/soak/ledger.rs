@@ -34,6 +34,7 @@ impl Change {
     }
 }
 
+#[derive(Default)]
 pub struct Ledger {
     /// The last revision of each member's watch.
     pub watched: [i64; MEMBERS],
@@ -45,12 +46,7 @@ pub struct Ledger {
 
 impl Ledger {
     pub fn new() -> Ledger {
-        Ledger {
-            watched: [FIRST_REVISION; MEMBERS],
-            events: BTreeMap::new(),
-            acknowledged: Vec::new(),
-            keys: BTreeMap::new(),
-        }
+        Ledger { watched: [FIRST_REVISION; MEMBERS], ..Ledger::default() }
     }
 
     pub fn acknowledge(&mut self, write: Change) {

@@ -9,7 +9,7 @@ use prost::Message;
 use crate::connection::Method;
 use crate::data::{key, range};
 use crate::drive::{Call, Source};
-use crate::error::Error;
+use crate::error::{Error, check_answer};
 use crate::frame::{Keep, frame};
 use crate::source::decode;
 
@@ -40,10 +40,8 @@ impl Source for List {
     }
 
     fn answered(&mut self, message: Bytes) -> Result<(), Error> {
-        match ends_with_count(&message, self.keys) {
-            true => Ok(()),
-            false => Err(Error::Answer(format!("a list of {} keys was answered otherwise", self.keys))),
-        }
+        let keys = self.keys;
+        check_answer(ends_with_count(&message, keys), || format!("a list of {keys} keys was answered otherwise"))
     }
 }
 

@@ -1,4 +1,5 @@
-//! Guarded updates as Kubernetes makes them: the write depends on the revision of the value that it replaces.
+//! Transactions: guarded updates as Kubernetes makes them, where the write depends on the revision of the value that it
+//! replaces, and many puts at once, which fill a large store with few requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,9 +11,9 @@ use kelson_wire::pb::etcdserverpb::{
 };
 
 use crate::connection::Method;
-use crate::data::{key, stamped};
+use crate::data::{key, stamped, value};
 use crate::drive::{Call, Source};
-use crate::error::Error;
+use crate::error::{Error, check_answer};
 use crate::frame::{Keep, frame};
 use crate::source::decode;
 
@@ -75,5 +76,48 @@ impl Source for Guarded {
         // No other client writes these keys, but an earlier run may have created them.
         self.revisions[self.at] = range.kvs.first().map_or(0, |found| found.mod_revision);
         Ok(())
+    }
+}
+
+/// Most puts of a transaction: the default of `--max-txn-ops`.
+const MAX_PUTS: usize = 128;
+/// Most bytes of the values of a transaction with several puts.
+const MAX_BYTES: usize = 512 << 10;
+
+/// Writes the keys `0..keys` of a folder in transactions of consecutive keys. Requests count from 0.
+#[derive(Clone, Copy)]
+pub(crate) struct BulkFill {
+    pub folder: &'static str,
+    pub keys: u64,
+    /// Length of a value in bytes, at least 1.
+    pub length: usize,
+}
+
+impl BulkFill {
+    fn puts_per_request(&self) -> u64 {
+        (MAX_BYTES / self.length).clamp(1, MAX_PUTS) as u64
+    }
+
+    /// Number of requests that write all keys.
+    pub fn requests(&self) -> u64 {
+        self.keys.div_ceil(self.puts_per_request())
+    }
+}
+
+impl Source for BulkFill {
+    fn next(&mut self, number: u64, _due: Instant) -> Call {
+        let put = |at| {
+            let put = PutRequest { key: key(self.folder, at), value: value(at, self.length), ..PutRequest::default() };
+            RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+        };
+        let first = number * self.puts_per_request();
+        let end = self.keys.min(first + self.puts_per_request());
+        let request = TxnRequest { success: (first..end).map(put).collect(), ..TxnRequest::default() };
+        Call { method: Method::Txn, framed: frame(&request), keep: Keep::Whole }
+    }
+
+    fn answered(&mut self, message: Bytes) -> Result<(), Error> {
+        let answer: TxnResponse = decode(message)?;
+        check_answer(answer.succeeded, || "a transaction without conditions did not succeed".into())
     }
 }

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+pub(crate) type Result<T, E = BackupError> = std::result::Result<T, E>;
+
 /// Why a backup cannot be saved or fetched.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {

@@ -7,10 +7,10 @@ use std::path::Path;
 
 use kelson_common::file::{replace_private, sync_parent, unless_absent};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, Result};
 
 /// Names and sizes of the files. A missing folder has none.
-pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
+pub fn list(folder: &Path) -> Result<Vec<(String, u64)>> {
     let entries = unless_absent(fs::read_dir(folder)).map_err(BackupError::at("cannot read", folder))?;
     let Some(entries) = entries else { return Ok(Vec::new()) };
     let mut files = Vec::new();
@@ -27,26 +27,21 @@ pub fn list(folder: &Path) -> Result<Vec<(String, u64)>, BackupError> {
 }
 
 /// The first `max_bytes` of a file; `None` if it is missing.
-pub fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>, BackupError> {
+pub fn read(path: &Path, max_bytes: u64) -> Result<Option<Vec<u8>>> {
     let mut content = Vec::new();
     let read = File::open(path).and_then(|file| file.take(max_bytes).read_to_end(&mut content));
     unless_absent(read.map(|_| content)).map_err(BackupError::at("cannot read", path))
 }
 
 /// Creates or replaces a small private file.
-pub fn write(folder: &Path, name: &str, content: &[u8]) -> Result<(), BackupError> {
+pub fn write(folder: &Path, name: &str, content: &[u8]) -> Result<()> {
     let path = folder.join(name);
     let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
     created.and_then(|()| replace_private(&path, content)).map_err(BackupError::at("cannot write", &path))
 }
 
 /// Creates a private file with what `write` writes. It gets its name when it is complete and durable.
-pub fn create(
-    folder: &Path,
-    name: &str,
-    writer: &str,
-    write: impl FnOnce(&File) -> io::Result<()>,
-) -> Result<u64, BackupError> {
+pub fn create(folder: &Path, name: &str, writer: &str, write: impl FnOnce(&File) -> io::Result<()>) -> Result<u64> {
     // The name has no time, so that the next backup replaces what a killed server has left.
     let unfinished = folder.join(format!(".{writer}.unfinished"));
     let path = folder.join(name);

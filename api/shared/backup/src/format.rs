@@ -18,7 +18,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::error::BackupError;
+use crate::error::{BackupError, Result};
 
 const MAGIC: &[u8; 8] = b"KELSONB1";
 const SALT_BYTES: usize = 32;
@@ -88,7 +88,7 @@ pub fn encrypt(mut content: impl Read, mut file: impl Write, secret: &str) -> io
 ///
 /// # Errors
 /// [`BackupError::WrongSecret`], [`BackupError::Damaged`], or what reading or writing reports.
-pub fn decrypt(mut file: impl Read, mut content: impl Write, secret: &str) -> Result<(), BackupError> {
+pub fn decrypt(mut file: impl Read, mut content: impl Write, secret: &str) -> Result<()> {
     let mut read = |length: usize| {
         let mut bytes = vec![0; length];
         match file.read_exact(&mut bytes) {
@@ -126,7 +126,7 @@ mod tests {
         file
     }
 
-    fn decrypted(file: &[u8], secret: &str) -> Result<Vec<u8>, BackupError> {
+    fn decrypted(file: &[u8], secret: &str) -> Result<Vec<u8>> {
         let mut content = Vec::new();
         decrypt(file, &mut content, secret).map(|()| content)
     }

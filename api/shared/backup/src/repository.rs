@@ -6,7 +6,7 @@ use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::error::{BackupError, Mismatch};
+use crate::error::{BackupError, Mismatch, Result};
 use crate::name::{BackupName, SUFFIX};
 use crate::s3::S3Location;
 use crate::{folder, format};
@@ -43,7 +43,7 @@ impl Repository {
     ///
     /// # Errors
     /// [`BackupError::Location`].
-    pub fn new(location: &str) -> Result<Repository, BackupError> {
+    pub fn new(location: &str) -> Result<Repository> {
         let backend = if location.starts_with("s3://") {
             Backend::S3(Box::new(S3Location::new(location)?))
         } else if location.is_empty() || location.contains("://") {
@@ -63,7 +63,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the location cannot be read.
-    pub async fn list(&self) -> Result<Vec<StoredBackup>, BackupError> {
+    pub async fn list(&self) -> Result<Vec<StoredBackup>> {
         let files = self.files().await?;
         let parse = |(file, bytes): (String, u64)| Some(StoredBackup { name: BackupName::parse(&file)?, bytes });
         let mut backups: Vec<_> = files.into_iter().filter_map(parse).collect();
@@ -75,7 +75,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the location cannot be read.
-    pub async fn files(&self) -> Result<Vec<(String, u64)>, BackupError> {
+    pub async fn files(&self) -> Result<Vec<(String, u64)>> {
         match &self.backend {
             Backend::Folder(path) => {
                 let path = path.clone();
@@ -89,13 +89,7 @@ impl Repository {
     ///
     /// # Errors
     /// If a file cannot be written, or S3 refuses. No backup appears then.
-    pub async fn save(
-        &self,
-        name: BackupName,
-        content: File,
-        secret: &str,
-        scratch: &Path,
-    ) -> Result<StoredBackup, BackupError> {
+    pub async fn save(&self, name: BackupName, content: File, secret: &str, scratch: &Path) -> Result<StoredBackup> {
         let writer = format!("{}_{}", name.server, name.cluster);
         let bytes = self.save_file(&name.to_string(), &writer, content, secret, scratch).await?;
         Ok(StoredBackup { name, bytes })
@@ -113,16 +107,16 @@ impl Repository {
         mut content: File,
         secret: &str,
         scratch: &Path,
-    ) -> Result<u64, BackupError> {
+    ) -> Result<u64> {
         content.rewind()?;
         let secret = secret.to_owned();
         let encrypt = move |file: &File| format::encrypt(content, file, &secret);
-        let bytes = match &self.backend {
+        match &self.backend {
             Backend::Folder(path) => {
                 let path = path.clone();
                 let name = name.to_owned();
                 let writer = writer.to_owned();
-                blocking(move || folder::create(&path, &name, &writer, encrypt)).await?
+                blocking(move || folder::create(&path, &name, &writer, encrypt)).await
             }
             Backend::S3(s3) => {
                 let file = unnamed_file(scratch)?;
@@ -130,17 +124,16 @@ impl Repository {
                 let bytes = file.stream_position()?;
                 file.rewind()?;
                 s3.upload(name, file).await?;
-                bytes
+                Ok(bytes)
             }
-        };
-        Ok(bytes)
+        }
     }
 
     /// Reads a file that was just saved, and deletes it if it is damaged. Only then may it displace older ones.
     ///
     /// # Errors
     /// If the file cannot be read, or is damaged.
-    pub async fn read_back(&self, name: &str, secret: &str, scratch: &Path) -> Result<(), BackupError> {
+    pub async fn read_back(&self, name: &str, secret: &str, scratch: &Path) -> Result<()> {
         let file = self.open(name, scratch).await?;
         let secret = secret.to_owned();
         match blocking(move || format::decrypt(file, io::sink(), &secret)).await {
@@ -157,7 +150,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the file cannot be read.
-    pub async fn read_metadata(&self, name: &str) -> Result<Option<Vec<u8>>, BackupError> {
+    pub async fn read_metadata(&self, name: &str) -> Result<Option<Vec<u8>>> {
         match &self.backend {
             Backend::Folder(path) => {
                 let path = path.join(name);
@@ -171,7 +164,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the folder or S3 refuses.
-    pub async fn write_metadata(&self, name: &str, content: Vec<u8>) -> Result<(), BackupError> {
+    pub async fn write_metadata(&self, name: &str, content: Vec<u8>) -> Result<()> {
         match &self.backend {
             Backend::Folder(path) => {
                 let path = path.clone();
@@ -187,7 +180,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the location cannot be read or lacks `latest`, or a backup cannot be deleted. The others are deleted then.
-    pub async fn prune(&self, latest: &BackupName, retention: usize) -> Result<(), BackupError> {
+    pub async fn prune(&self, latest: &BackupName, retention: usize) -> Result<()> {
         let mut earlier: Vec<_> = self.list().await?.into_iter().map(|backup| backup.name).collect();
         if !earlier.contains(latest) {
             return Err(BackupError::Missing(format!("{} with the name {latest}", self.location)));
@@ -209,7 +202,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the folder or S3 refuses.
-    pub async fn delete(&self, name: &str) -> Result<(), BackupError> {
+    pub async fn delete(&self, name: &str) -> Result<()> {
         match &self.backend {
             Backend::Folder(path) => {
                 let path = path.join(name);
@@ -223,7 +216,7 @@ impl Repository {
     ///
     /// # Errors
     /// If the file cannot be read, is damaged, or needs another secret.
-    pub async fn decrypt(&self, name: &str, secret: &str, scratch: &Path) -> Result<File, BackupError> {
+    pub async fn decrypt(&self, name: &str, secret: &str, scratch: &Path) -> Result<File> {
         let file = self.open(name, scratch).await?;
         let mut content = unnamed_file(scratch)?;
         let secret = secret.to_owned();
@@ -236,7 +229,7 @@ impl Repository {
     }
 
     /// The encrypted file, or a copy of it in `scratch`.
-    async fn open(&self, name: &str, scratch: &Path) -> Result<File, BackupError> {
+    async fn open(&self, name: &str, scratch: &Path) -> Result<File> {
         let mut file = match &self.backend {
             Backend::Folder(path) => {
                 let path = path.join(name);
@@ -258,7 +251,7 @@ impl BackupSource {
     ///
     /// # Errors
     /// [`BackupError::Location`].
-    pub fn new(source: &str) -> Result<BackupSource, BackupError> {
+    pub fn new(source: &str) -> Result<BackupSource> {
         let query_at = source.find('?').filter(|_| source.starts_with("s3://")).unwrap_or(source.len());
         let (path, query) = source.split_at(query_at);
         let is_file = if source.starts_with("s3://") { path.ends_with(SUFFIX) } else { Path::new(path).is_file() };
@@ -275,7 +268,7 @@ impl BackupSource {
     ///
     /// # Errors
     /// If there is no backup that `secret` opens, or that backup is damaged.
-    pub async fn fetch(&self, secret: &str, scratch: &Path) -> Result<(String, File), BackupError> {
+    pub async fn fetch(&self, secret: &str, scratch: &Path) -> Result<(String, File)> {
         let mut candidates: Vec<String> = self.file.iter().cloned().collect();
         if candidates.is_empty() {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().cast_signed();
@@ -301,12 +294,7 @@ impl BackupSource {
     ///
     /// # Errors
     /// If the location cannot be read, or that backup is damaged or needs another secret.
-    pub async fn fetch_later(
-        &self,
-        fetched: &str,
-        secret: &str,
-        scratch: &Path,
-    ) -> Result<Option<(String, File)>, BackupError> {
+    pub async fn fetch_later(&self, fetched: &str, secret: &str, scratch: &Path) -> Result<Option<(String, File)>> {
         let Some(fetched) = BackupName::parse(fetched).filter(|_| self.file.is_none()) else { return Ok(None) };
         let mut names = self.repository.list().await?.into_iter().map(|backup| backup.name);
         let later = names.rfind(|name| name.cluster == fetched.cluster && name.time > fetched.time);
@@ -317,13 +305,11 @@ impl BackupSource {
     }
 }
 
-fn unnamed_file(folder: &Path) -> Result<File, BackupError> {
+fn unnamed_file(folder: &Path) -> Result<File> {
     tempfile::tempfile_in(folder).map_err(BackupError::at("cannot write in", folder))
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-) -> Result<T, BackupError> {
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
@@ -346,7 +332,7 @@ mod tests {
         Repository::new(folder.to_str().unwrap()).unwrap()
     }
 
-    async fn fetch(source: &Path, secret: &str) -> Result<String, BackupError> {
+    async fn fetch(source: &Path, secret: &str) -> Result<String> {
         let fetched = BackupSource::new(source.to_str().unwrap())?.fetch(secret, &std::env::temp_dir()).await?;
         Ok(read_to_string(fetched.1)?)
     }

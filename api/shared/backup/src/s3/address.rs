@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use object_store::path::Path;
 use url::Url;
 
-use crate::error::BackupError;
+use crate::error::{BackupError, Result};
 
 /// A parsed `s3://BUCKET/PREFIX?PARAMETERS`.
 pub struct Address {
@@ -20,7 +20,7 @@ pub struct Address {
 }
 
 impl Address {
-    pub fn parse(location: &str) -> Result<Address, BackupError> {
+    pub fn parse(location: &str) -> Result<Address> {
         let (path, query) = location.split_once('?').unwrap_or((location, ""));
         let path = path.trim_start_matches("s3://");
         let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
@@ -51,7 +51,7 @@ impl Address {
     }
 }
 
-fn bucket_url(endpoint: Option<String>, bucket: &str, region: &str) -> Result<String, BackupError> {
+fn bucket_url(endpoint: Option<String>, bucket: &str, region: &str) -> Result<String> {
     let text = match endpoint {
         Some(endpoint) => {
             let endpoint = http_url(&endpoint).map(String::from).unwrap_or_default();

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt};
 use super::address::Address;
 use super::transport::Transport;
 use super::{credentials, failure};
-use crate::error::BackupError;
+use crate::error::{BackupError, Result};
 
 /// Size of a part of an upload, which is held in memory. S3 takes 10,000 parts of at least 5 MiB.
 const PART_BYTES: u64 = 8 << 20;
@@ -47,7 +47,7 @@ impl std::panic::RefUnwindSafe for S3Location {}
 
 impl S3Location {
     /// Takes an `s3://` URL, and credentials as the environment says. Makes no request.
-    pub fn new(location: &str) -> Result<S3Location, BackupError> {
+    pub fn new(location: &str) -> Result<S3Location> {
         let address = Address::parse(location)?;
         let (credential_source, provider) = credentials::choose(&address).map_err(BackupError::Location)?;
         let transport = Transport { ca_file: address.ca_file.clone(), read_timeout: READ_TIMEOUT, authorization: None };
@@ -66,17 +66,12 @@ impl S3Location {
         let build =
             |builder: AmazonS3Builder| builder.build().map_err(|error| BackupError::Location(error.to_string()));
         let checksum_client = build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?;
-        Ok(S3Location {
-            address,
-            client: build(builder)?,
-            checksum_client,
-            sends_checksums: true.into(),
-            credential_source,
-        })
+        let client = build(builder)?;
+        Ok(S3Location { address, client, checksum_client, sends_checksums: true.into(), credential_source })
     }
 
     /// Names and sizes of the objects directly below the prefix.
-    pub async fn list(&self) -> Result<Vec<(String, u64)>, BackupError> {
+    pub async fn list(&self) -> Result<Vec<(String, u64)>> {
         let prefix = self.address.prefix.as_str();
         let mut objects = Vec::new();
         let mut page_token = None;
@@ -95,12 +90,12 @@ impl S3Location {
     }
 
     /// Creates or replaces a small object.
-    pub async fn write(&self, name: &str, content: Vec<u8>) -> Result<(), BackupError> {
+    pub async fn write(&self, name: &str, content: Vec<u8>) -> Result<()> {
         self.put(name, Content::Whole(content.into())).await
     }
 
     /// The content of a small object; `None` if it is missing.
-    pub async fn read(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>, BackupError> {
+    pub async fn read(&self, name: &str, max_bytes: u64) -> Result<Option<Vec<u8>>> {
         let mut restarts = 0;
         loop {
             let object = match self.client().await?.get(&self.key(name)?).await {
@@ -123,7 +118,7 @@ impl S3Location {
     }
 
     /// Uploads a file that is positioned at its start. The object appears when it is complete.
-    pub async fn upload(&self, name: &str, file: File) -> Result<(), BackupError> {
+    pub async fn upload(&self, name: &str, file: File) -> Result<()> {
         let mut file = tokio::fs::File::from_std(file);
         if file.metadata().await?.len() <= PART_BYTES {
             return self.write(name, next_part(&mut file).await?).await;
@@ -132,7 +127,7 @@ impl S3Location {
     }
 
     /// Writes an object to a file.
-    pub async fn download(&self, name: &str, file: File) -> Result<(), BackupError> {
+    pub async fn download(&self, name: &str, file: File) -> Result<()> {
         let mut file = tokio::fs::File::from_std(file);
         let mut restarts = 0;
         loop {
@@ -144,7 +139,7 @@ impl S3Location {
         }
     }
 
-    pub async fn delete(&self, name: &str) -> Result<(), BackupError> {
+    pub async fn delete(&self, name: &str) -> Result<()> {
         let deleted = self.client().await?.delete(&self.key(name)?).await;
         deleted.map_err(|error| {
             let remedy = "check the right to delete, and that no lock of the bucket outlasts the retention";
@@ -153,7 +148,7 @@ impl S3Location {
     }
 
     /// Tries both ways with regard to checksums if the first is refused, and remembers the one that works.
-    async fn put(&self, name: &str, mut content: Content) -> Result<(), BackupError> {
+    async fn put(&self, name: &str, mut content: Content) -> Result<()> {
         let key = self.key(name)?;
         let plain = self.client().await?;
         let sends_checksums = self.sends_checksums.load(Ordering::Relaxed);
@@ -168,7 +163,7 @@ impl S3Location {
         self.named(sent)
     }
 
-    async fn receive(&self, object: GetResult, file: &mut tokio::fs::File) -> Result<(), BackupError> {
+    async fn receive(&self, object: GetResult, file: &mut tokio::fs::File) -> Result<()> {
         file.rewind().await?;
         file.set_len(0).await?;
         let mut pieces = object.into_stream();
@@ -179,7 +174,7 @@ impl S3Location {
     }
 
     /// Fetches the credentials first, which are cached, so that a failure of their source is not blamed on S3.
-    async fn client(&self) -> Result<&AmazonS3, BackupError> {
+    async fn client(&self) -> Result<&AmazonS3> {
         let source = self.credential_source;
         let keys = self.client.credentials().get_credential().await;
         let keys =
@@ -192,11 +187,11 @@ impl S3Location {
         Ok(&self.client)
     }
 
-    fn key(&self, name: &str) -> Result<Path, BackupError> {
+    fn key(&self, name: &str) -> Result<Path> {
         Path::parse(format!("{}{name}", self.address.prefix)).map_err(|error| self.error(error.to_string()))
     }
 
-    fn named<T>(&self, result: object_store::Result<T>) -> Result<T, BackupError> {
+    fn named<T>(&self, result: object_store::Result<T>) -> Result<T> {
         result.map_err(|error| self.error(failure::with_remedy(&error)))
     }
 

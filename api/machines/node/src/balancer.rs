@@ -104,16 +104,10 @@ impl Balancer {
             (true, _) => Some((check(current.clone()).await, current.clone())),
             (false, _) => None,
         };
-        let checked = |address: &String| {
-            let health = check(address.clone());
-            let address = address.clone();
-            async move { (health.await, address) }
-        };
         let mut others = FuturesUnordered::new();
-        for address in addresses {
-            if *address != current {
-                others.push(checked(address));
-            }
+        for address in addresses.iter().filter(|address| **address != current) {
+            let health = check(address.clone());
+            others.push(async move { (health.await, address.clone()) });
         }
         while best.as_ref().is_none_or(|(health, _)| *health != Health::Ready)
             && let Some(other) = others.next().await

@@ -79,13 +79,12 @@ impl Daemon {
                 never = bound_log(&self.log) => match never {},
                 () = stop.cancelled() => return end(&name, child).await,
             };
-            let reason = last_error(&self.log);
-            tracing::warn!("{name} ended with {}{reason}; it is started again", describe(status));
+            let reason = describe(status) + &last_error(&self.log);
+            tracing::warn!("{name} ended with {reason}; it is started again");
             pause = if started.elapsed() > STABLE { BACKOFF.0 } else { (pause * 2).min(BACKOFF.1) };
             if pause >= FAILED {
                 // The warning above has the same text.
-                let _ =
-                    std::fs::write(failure_file(&self.log), format!("{name} ends with {}{reason}", describe(status)));
+                let _ = std::fs::write(failure_file(&self.log), format!("{name} ends with {reason}"));
             }
             if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return Ok(());

@@ -9,13 +9,12 @@ use kelson_wire::kube::{ApiError, Client, Kubeconfig};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::annotations::Annotations;
 use crate::balancer::ServerList;
-use crate::certificates::KubeletCertificates;
 use crate::discovery::{ACCOUNT_KEY, CA_GENERATION, CLUSTER_PATH, ClusterResponse, SERVER_NAME, token_key};
 use crate::files::NodeLayout;
 use crate::membership::Membership;
 use crate::proxy_token;
+use crate::session::{Agents, Session};
 
 /// Time between two looks at the cluster and the certificates, and the longest time of a call.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -62,14 +61,10 @@ impl Follower {
         self.servers.send_replace(ServerList { addresses, credentials });
     }
 
-    /// Returns when the node's programs need new files and a new start. `bootstrap` has the balancer as its server.
-    pub async fn until_outdated(
-        &mut self,
-        client: &Client,
-        bootstrap: &Kubeconfig,
-        certificates: &KubeletCertificates,
-        annotations: &Annotations,
-    ) {
+    /// Returns when the node's programs need new files and a new start. The server of `session` is the balancer.
+    pub async fn until_outdated(&mut self, session: &Session<'_>, agents: &Agents) {
+        let Agents { client, annotations, .. } = agents;
+        let certificates = session.certificates();
         let started = self.membership.info.clone();
         let started_at = Instant::now();
         // A kubelet requests all tokens again at its start. Otherwise it keeps them for up to a day.
@@ -77,7 +72,7 @@ impl Follower {
         let mut delay = RandomState::new().hash_one(()) % SPREAD_INTERVALS;
         let mut reported = String::new();
         loop {
-            let refreshed = self.refresh(client, bootstrap, certificates).await;
+            let refreshed = self.refresh(client, session).await;
             let failure = refreshed.as_ref().err().map(|error| format!("{error:#}"));
             if let Some(failure) = failure.as_ref().filter(|failure| **failure != reported) {
                 tracing::warn!("the node cannot follow its cluster: {failure}");
@@ -118,16 +113,12 @@ impl Follower {
     }
 
     /// Returns the key of [`ClusterResponse`]. Unless it is empty, kube-proxy's token is then of this key.
-    async fn refresh(
-        &mut self,
-        client: &Client,
-        bootstrap: &Kubeconfig,
-        own: &KubeletCertificates,
-    ) -> Result<Option<String>> {
+    async fn refresh(&mut self, client: &Client, session: &Session<'_>) -> Result<Option<String>> {
+        let own = session.certificates();
         let response = match timeout(TIMEOUT, client.get_path::<ClusterResponse>(CLUSTER_PATH, &[])).await? {
             // The token has expired or ended, or its account was created anew.
             Err(ApiError::Status { code: 401, .. }) => {
-                return proxy_token::renew(&self.layout, bootstrap, own).await.map(|_| None);
+                return proxy_token::renew(&self.layout, &session.bootstrap, &own).await.map(|_| None);
             }
             response => response?,
         };
@@ -142,7 +133,7 @@ impl Follower {
         }
 
         if key.as_ref().is_some_and(|key| !key.is_empty()) && self.proxy_key() != key {
-            proxy_token::renew(&self.layout, bootstrap, own).await?;
+            proxy_token::renew(&self.layout, &session.bootstrap, &own).await?;
             ensure!(self.proxy_key() == key, "the servers sign tokens with different keys");
         }
         Ok(key)

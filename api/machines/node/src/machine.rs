@@ -47,13 +47,8 @@ impl NodeMachine {
         ensure!(!address.is_loopback(), "{address} cannot be reached by pods: name another address with --node-ip");
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let has_systemd = Path::new("/run/systemd/system").exists();
-        Ok(NodeMachine {
-            name,
-            address,
-            further: FurtherAddresses::default(),
-            has_systemd,
-            can_lower_oom_score: has_capability(&status, SYS_RESOURCE),
-        })
+        let can_lower_oom_score = has_capability(&status, SYS_RESOURCE);
+        Ok(NodeMachine { name, address, further: FurtherAddresses::default(), has_systemd, can_lower_oom_score })
     }
 
     /// Adds the addresses that the user has named: at most one own address of each family, and a public one.

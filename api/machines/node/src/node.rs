@@ -134,10 +134,8 @@ impl RealNode {
             let is_new_folder = held.is_none();
             let _held = held.map_or_else(|| layout.lock(), Ok)?;
             if follower.is_some() && Membership::load(layout).is_none() {
-                let Some(claimed) = stop.run_until_cancelled(self.claim_name(is_new_folder)).await else {
-                    return Ok(());
-                };
-                claimed?;
+                let claimed = stop.run_until_cancelled(self.claim_name(is_new_folder)).await;
+                let Some(()) = claimed.transpose()? else { return Ok(()) };
                 // kube-proxy must not begin with a token that ends with the join token.
                 let own = stop.run_until_cancelled(proxy_token::request(&self.bootstrap, Some(&certificates), None));
                 if let Ok(Some(Ok(token))) = tokio::time::timeout(proxy_token::TIMEOUT, own).await {
@@ -197,7 +195,7 @@ impl RealNode {
         settings
     }
 
-    fn session<'a>(&'a self, overrides: &'a ProgramOverrides, info: Option<&ClusterInfo>) -> Session<'a> {
+    fn session<'a>(&'a self, overrides: &'a ProgramOverrides, info: Option<&'a ClusterInfo>) -> Session<'a> {
         let bootstrap = match info {
             Some(info) => Kubeconfig {
                 server: format!("https://{SERVER_NAME}:{}", self.settings.balancer_port),
@@ -208,17 +206,7 @@ impl RealNode {
             None => self.bootstrap.clone(),
         };
         let RealNode { programs, machine, layout, .. } = self;
-        let settings = self.settings_in(info);
-        Session {
-            programs,
-            machine,
-            layout,
-            settings,
-            overrides,
-            bootstrap,
-            has_password: info.is_some(),
-            masquerades_ipv6: info.is_none_or(|info| info.has("ipv6-masquerade")),
-        }
+        Session { programs, machine, layout, settings: self.settings_in(info), overrides, bootstrap, info }
     }
 
     /// Runs one session after the other, until a program fails for good.
@@ -245,7 +233,7 @@ impl RealNode {
                 tracing::warn!("the node's certificate has ended; it joins again with its token");
                 session.discard_credentials()?;
             }
-            session.write_files(info.as_ref())?;
+            session.write_files()?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
                 self.start_runtime(wanted, &mut tasks.runtime).await?;
@@ -277,7 +265,7 @@ impl RealNode {
             };
             let outdated = async {
                 let Some(follower) = &mut follower else { return std::future::pending().await };
-                follower.until_outdated(&agents.client, &session.bootstrap, &certificates, &agents.annotations).await;
+                follower.until_outdated(&session, &agents).await;
             };
             tokio::select! {
                 () = outdated => {}

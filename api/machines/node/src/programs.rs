@@ -185,11 +185,8 @@ fn major(version: &str) -> u32 {
 
 fn explain(missing: &[(&str, String)]) -> String {
     let width = missing.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
-    let lines = missing.iter().map(|(name, source)| format!("\n  {name:width$}  {source}"));
-    format!(
-        "a node with real containers needs programs that are neither in PATH nor in --program-dir:{}",
-        lines.collect::<String>()
-    )
+    let lines: String = missing.iter().map(|(name, source)| format!("\n  {name:width$}  {source}")).collect();
+    format!("a node with real containers needs programs that are neither in PATH nor in --program-dir:{lines}")
 }
 
 #[cfg(test)]

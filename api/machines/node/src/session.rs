@@ -39,10 +39,8 @@ pub struct Session<'a> {
     pub overrides: &'a ProgramOverrides,
     /// The server and CA that the programs use, and the bootstrap token.
     pub bootstrap: Kubeconfig,
-    /// Whether the cluster is of `kelson server`, where the node's password gets the first certificate.
-    pub has_password: bool,
-    /// Whether IPv6 packets of pods leave the cluster with the address of their node.
-    pub masquerades_ipv6: bool,
+    /// What a cluster of `kelson server` publishes. There the node's password gets the first certificate.
+    pub info: Option<&'a ClusterInfo>,
 }
 
 /// What the tasks of a session share.
@@ -69,7 +67,7 @@ impl Session<'_> {
 
     /// `None` in other clusters than those of `kelson server`.
     pub fn claimant(&self) -> Option<Claimant> {
-        self.has_password.then(|| Claimant {
+        self.info.is_some().then(|| Claimant {
             layout: self.layout.clone(),
             machine: self.machine.clone(),
             bootstrap: self.bootstrap.clone(),
@@ -91,20 +89,20 @@ impl Session<'_> {
         self.layout.write(&format!("{program}.kubeconfig"), &config.to_string())
     }
 
-    /// Writes the files of kubelet and kube-proxy, which must not run. `info` is that of `kelson server`.
+    /// Writes the files of kubelet and kube-proxy, which must not run.
     ///
     /// # Errors
     /// A file cannot be written.
-    pub fn write_files(&self, info: Option<&ClusterInfo>) -> Result<()> {
+    pub fn write_files(&self) -> Result<()> {
         let layout = self.layout;
         let certificates = self.certificates();
         let with_certificate = |file: &Path| json!({"client-certificate": file, "client-key": file});
         let mut first_user = json!({"token": self.bootstrap.token});
-        if !membership::is_known(layout, &self.bootstrap) || info.is_some() {
+        if !membership::is_known(layout, &self.bootstrap) || self.info.is_some() {
             // The credentials of another cluster, if there are any, would be used before the bootstrap token.
             let _ = std::fs::remove_file(layout.kubelet_credentials());
         }
-        if let Some(info) = info {
+        if let Some(info) = self.info {
             certificates.put_aside(info)?;
             if certificates.client().exists() {
                 self.write_kubeconfig("kubelet", &with_certificate(&certificates.client()))?;
@@ -156,14 +154,9 @@ impl Session<'_> {
         annotations.set(EXTERNAL_ADDRESS, self.machine.further.external.or(settings.external_address.map(Into::into)));
         annotations.set(VOLUME_DIR, features.local_storage.then(|| volume_dir.display()));
         if features.network != PodNetwork::External {
-            let routing = network::keep(
-                nodes.clone(),
-                name.clone(),
-                port,
-                self.masquerades_ipv6,
-                programs.clone(),
-                self.layout.clone(),
-            );
+            let masquerades_ipv6 = self.info.is_none_or(|info| info.has("ipv6-masquerade"));
+            let layout = self.layout.clone();
+            let routing = network::keep(nodes.clone(), name.clone(), port, masquerades_ipv6, programs.clone(), layout);
             start_loop(tasks, "network", routing);
         }
         if features.local_storage {

@@ -46,10 +46,8 @@ impl MountTable {
 
     /// The mount points below a folder, without the folder itself.
     pub fn below<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = &'a Path> {
-        self.0
-            .iter()
-            .map(|mount| mount.point.as_path())
-            .filter(move |point| *point != folder && point.starts_with(folder))
+        let points = self.0.iter().map(|mount| mount.point.as_path());
+        points.filter(move |point| *point != folder && point.starts_with(folder))
     }
 
     /// The mount that has a path.

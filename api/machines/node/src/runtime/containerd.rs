@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 use tokio::time::Instant;
 
@@ -40,9 +40,8 @@ impl ContainerRuntime {
         command.args(["--address", &self.socket, "--namespace", "k8s.io"]).args(arguments);
         command.env_clear().envs(crate::environment::inherited()).stdin(Stdio::null()).kill_on_drop(true);
         let output = command.output().await.with_context(|| format!("cannot start {}", self.ctr.display()))?;
-        if !output.status.success() {
-            bail!("ctr {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr).trim());
-        }
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "ctr {}: {}", arguments.join(" "), printed.trim());
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 

@@ -107,11 +107,8 @@ impl RuntimeEndpoint {
         }
 
         let left = self.sandboxes().await?.len();
-        ensure!(
-            left == 0,
-            "{left} pods remain in {self}; remove them with crictl: {}",
-            failures.pop().unwrap_or_default()
-        );
+        let failure = failures.pop().unwrap_or_default();
+        ensure!(left == 0, "{left} pods remain in {self}; remove them with crictl: {failure}");
         Ok(())
     }
 }

@@ -53,18 +53,11 @@ impl LocalNode {
             token,
             ..Kubeconfig::default()
         };
-        Ok(RealNode {
-            programs: self.programs,
-            machine: self.machine,
-            layout: NodeLayout { folder: folder.to_path_buf() },
-            settings: NodeSettings {
-                // The disk of a developer's machine is often nearly full, and the cluster does not stay.
-                frees_disk: false,
-                ..NodeSettings::new(dns::DEFAULT_ADDRESS)
-            },
-            bootstrap,
-            images: self.images,
-            ends_containers: true,
-        })
+        let mut settings = NodeSettings::new(dns::DEFAULT_ADDRESS);
+        // The disk of a developer's machine is often nearly full, and the cluster does not stay.
+        settings.frees_disk = false;
+        let layout = NodeLayout { folder: folder.into() };
+        let node = RealNode::new(self.programs, self.machine, layout, settings, bootstrap);
+        Ok(RealNode { images: self.images, ends_containers: true, ..node })
     }
 }

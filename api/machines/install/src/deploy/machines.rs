@@ -80,16 +80,8 @@ pub async fn on_machines(model: &ClusterModel, inventory: &Inventory, folder: &P
         MANAGER,
         Box::new(move || Ok(Arc::new(Https::new(&Kubeconfig::load(&file)?).map_err(anyhow::Error::from_boxed)?))),
     );
-    let deployment = Deployment {
-        all: &all,
-        seed,
-        cluster_id,
-        ranges: ranges(model),
-        lock,
-        api,
-        kubeconfig,
-        limit: inventory.ready_timeout,
-    };
+    let limit = inventory.ready_timeout;
+    let deployment = Deployment { all: &all, seed, cluster_id, ranges: ranges(model), lock, api, kubeconfig, limit };
     let ended = deployment.execute().await;
     ended.map_err(|error| anyhow!("{error:#}\nthe deployment has stopped; the same command continues it"))?;
     println!("{} is ready; reach it with: export KUBECONFIG={}", model.name, quote_path(&deployment.kubeconfig));

@@ -48,14 +48,10 @@ pub fn place(model: &ClusterModel, inventory: &Inventory) -> Result<Vec<Placemen
     let zone = |zones: &[String], index: usize| {
         zones.iter().cycle().nth(index).map(|zone| ("topology.kubernetes.io/zone".into(), format!("{region}-{zone}")))
     };
+    let ssh = |destination: &Destination| Ssh { options: inventory.ssh.clone(), destination: destination.clone() };
     let placement = |name: String, is_server, destination: &Destination, labels, config| Placement {
         owner: format!("{name} of {}", model.name),
-        machine: RemoteMachine {
-            name,
-            is_server,
-            ssh: Ssh { options: inventory.ssh.clone(), destination: destination.clone() },
-            restart_command: None,
-        },
+        machine: RemoteMachine { name, is_server, ssh: ssh(destination), restart_command: None },
         labels,
         config,
         host: String::new(),

@@ -230,24 +230,16 @@ impl ClusterUpgrade {
             let status = retry(API_PATIENCE, async || self.api.status().await).await?;
             let due = self.targets.iter().enumerate().filter(|(_, target)| is_due(target));
             let Some((index, target)) = due.min_by_key(|(_, target)| target.candidate(&status).rank()) else { break };
-            let (packages, later): (Vec<_>, Vec<_>) = target
-                .missing
-                .iter()
-                .cloned()
-                .partition(|one| pass == Pass::Everything || one.kind == PackageKind::Kelson);
+            let missing = target.missing.iter().cloned();
+            let (packages, later): (Vec<_>, Vec<_>) =
+                missing.partition(|one| pass == Pass::Everything || one.kind == PackageKind::Kelson);
 
             let started = Instant::now();
             let upgraded = self.targets.iter().filter(|other| other.spent.is_some());
             let upgraded = upgraded.map(|other| other.machine.name.as_str()).collect();
             let changes_kubernetes = target.is_behind && self.move_to.is_none();
-            let upgrade = MachineUpgrade {
-                api: &self.api,
-                options: &self.options,
-                lock: &self.lock,
-                target,
-                upgraded,
-                changes_kubernetes,
-            };
+            let ClusterUpgrade { api, options, lock, .. } = &*self;
+            let upgrade = MachineUpgrade { api, options, lock, target, upgraded, changes_kubernetes };
             let ended = upgrade.run(&packages).await;
 
             let target = &mut self.targets[index];

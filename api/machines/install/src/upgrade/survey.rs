@@ -133,13 +133,10 @@ pub fn targets(
         let given = options.host.iter().rfind(|(other, _)| other == name).map(|(_, destination)| destination.clone());
         let destination = given.or_else(|| address.as_ref()?.parse().ok());
         let destination = destination.with_context(|| format!("{name} has no address: use --host {name}=HOST"))?;
+        let ssh = Ssh { options: options.ssh.clone(), destination };
+        let restart_command = options.restart_command.clone();
         Ok(Target {
-            machine: RemoteMachine {
-                name: name.clone(),
-                is_server: is_server(name),
-                ssh: Ssh { options: options.ssh.clone(), destination },
-                restart_command: options.restart_command.clone(),
-            },
+            machine: RemoteMachine { name: name.clone(), is_server: is_server(name), ssh, restart_command },
             node: nodes.get(name).cloned(),
             member_id: status.servers.iter().find(|server| server.name == *name).map(|server| server.id.clone()),
             address: address.and_then(|address| address.parse().ok()),

@@ -45,31 +45,24 @@ pub fn run_with(
     reporter: Reporter,
     stop: CancellationToken,
 ) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
-    Box::pin(run_parts(admin, info, reporter, stop))
-}
-
-async fn run_parts(
-    admin: Arc<dyn Transport>,
-    info: ClusterInfo,
-    reporter: Reporter,
-    stop: CancellationToken,
-) -> Result<()> {
-    let objects = built_in::objects(&info)?;
-    let client = Client::new(admin.clone(), "kelson-addons");
-    let nodes = Informer::<NodeView>::new(Gvr::NODES);
-    let inventory = inventory::Inventory::new(admin.clone(), "kelson-addons");
-    let all = async {
-        tokio::join!(
-            nodes.clone().run(client.clone()),
-            inventory.keep(&objects, Failures::new("add-ons", &reporter)),
-            ingress::run(admin, &client, &nodes, &info, Failures::new("ingress", &reporter)),
-            run_if(info.has("dns"), built_in::replicate_dns(&client, &nodes)),
-            run_if(info.has("load-balancer"), load_balancer::run(&client, &nodes, &info)),
-            run_if(info.has("local-storage"), local_volumes::run(&client, &nodes)),
-        )
-    };
-    stop.run_until_cancelled(all).await;
-    Ok(())
+    Box::pin(async move {
+        let objects = built_in::objects(&info)?;
+        let client = Client::new(admin.clone(), "kelson-addons");
+        let nodes = Informer::<NodeView>::new(Gvr::NODES);
+        let inventory = inventory::Inventory::new(admin.clone(), "kelson-addons");
+        let all = async {
+            tokio::join!(
+                nodes.clone().run(client.clone()),
+                inventory.keep(&objects, Failures::new("add-ons", &reporter)),
+                ingress::run(admin, &client, &nodes, &info, Failures::new("ingress", &reporter)),
+                run_if(info.has("dns"), built_in::replicate_dns(&client, &nodes)),
+                run_if(info.has("load-balancer"), load_balancer::run(&client, &nodes, &info)),
+                run_if(info.has("local-storage"), local_volumes::run(&client, &nodes)),
+            )
+        };
+        stop.run_until_cancelled(all).await;
+        Ok(())
+    })
 }
 
 async fn run_if(is_enabled: bool, part: impl Future<Output = ()>) {

@@ -37,18 +37,17 @@ pub async fn query(server: SocketAddr) -> Finding {
             answered = ask().await;
         }
     }
+    let address = server.ip();
+    let failed = |detail: String, remedy: &str| Finding::failed("DNS query", detail, remedy);
     match answered {
-        Ok(true) => Finding::ok("DNS query", format!("{} answers", server.ip())),
-        Ok(false) => Finding::failed(
-            "DNS query",
-            format!("{} does not know {NAME}", server.ip()),
-            "see `kubectl -n kube-system logs deployment/coredns`",
-        ),
-        Err(error) => Finding::failed(
-            "DNS query",
-            format!("{}: {error}", server.ip()),
-            "open UDP port 8472 between the nodes, and see kube-proxy.log in the node's folder",
-        ),
+        Ok(true) => Finding::ok("DNS query", format!("{address} answers")),
+        Ok(false) => {
+            failed(format!("{address} does not know {NAME}"), "see `kubectl -n kube-system logs deployment/coredns`")
+        }
+        Err(error) => {
+            let remedy = "open UDP port 8472 between the nodes, and see kube-proxy.log in the node's folder";
+            failed(format!("{address}: {error}"), remedy)
+        }
     }
 }
 

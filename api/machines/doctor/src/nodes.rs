@@ -39,9 +39,8 @@ fn minor(version: &str) -> Option<u32> {
 /// Readiness, pressure and versions. `api_version` is the `gitVersion` of the API server.
 pub fn of_nodes(nodes: &[NodeSummary], api_version: &str) -> Vec<Finding> {
     if nodes.is_empty() {
-        return vec![
-            Finding::ok("nodes", "none").warn_if(true, "add one with `kelson node token` and `kelson node join`"),
-        ];
+        let remedy = "add one with `kelson node token` and `kelson node join`";
+        return vec![Finding::ok("nodes", "none").warn_if(true, remedy)];
     }
     let names = |is_wanted: &dyn Fn(&NodeSummary) -> bool| -> Vec<&str> {
         nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.as_str()).collect()

@@ -138,9 +138,7 @@ impl Machines {
         });
         match client.create::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &secret).await {
             Err(error) if error.is_already_exists() => {
-                client
-                    .patch::<IgnoredAny>(&Gvr::SECRETS, NAMESPACE, &secret_name, "", PatchKind::Merge, &secret)
-                    .await?
+                client.patch(&Gvr::SECRETS, NAMESPACE, &secret_name, "", PatchKind::Merge, &secret).await?
             }
             created => created?,
         };

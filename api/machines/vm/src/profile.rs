@@ -81,11 +81,8 @@ fn check_mount(mount: &Mount, profile: &TestProfile) -> Result<()> {
 pub async fn check_sockets(profile: &TestProfile, clusters: &Path) -> Result<()> {
     let control = ClusterFolder(clusters.join("00000000")).control();
     let fits = std::os::unix::net::SocketAddr::from_pathname(control).is_ok();
-    ensure!(
-        fits,
-        "the path {} is too long for the sockets of real nodes; choose a shorter --data-dir",
-        clusters.display()
-    );
+    let shown = clusters.display();
+    ensure!(fits, "the path {shown} is too long for the sockets of real nodes; choose a shorter --data-dir");
 
     let mappings = profile.pools.values().flat_map(|pool| &pool.ports);
     futures_util::future::try_join_all(mappings.map(Listener::bind)).await.map(drop)

@@ -35,6 +35,8 @@ pub struct ApiObject {
 
 kelson_wire::keyed!(ApiObject);
 
+type ApiObjects = [Arc<ApiObject>];
+
 /// One port of a Service at its address.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Frontend {
@@ -65,12 +67,7 @@ fn port(number: i64) -> Option<u16> {
 
 impl RouterPlan {
     /// `pods` is the range of the pods on real nodes.
-    pub fn new(
-        pods: Ipv4Net,
-        nodes: &[Arc<ApiObject>],
-        services: &[Arc<ApiObject>],
-        slices: &[Arc<ApiObject>],
-    ) -> RouterPlan {
+    pub fn new(pods: Ipv4Net, nodes: &ApiObjects, services: &ApiObjects, slices: &ApiObjects) -> RouterPlan {
         let route = |node: &Arc<ApiObject>| {
             let mut addresses = NodeStatus::of(&node.status).addresses().iter();
             let internal = addresses.find(|one| one.r#type() == "InternalIP")?;

@@ -2,7 +2,6 @@
 
 use http::Method;
 use kelson_common::sort;
-use kelson_objects::Object;
 use kelson_objects::azure::{PowerState, Simulation};
 use maud::{Markup, html};
 use serde_json::{Value, json};

@@ -58,7 +58,9 @@ impl<'a> QueryRun<'a> {
                 let negated = TypedExpr::new(Compiled::Negate(inner.expr.into()), inner.kind);
                 if is_constant { fold(negated) } else { negated }
             }
-            Expr::Binary(operator, left, right, place) => self.binary(*operator, left, right, *place, scope)?,
+            Expr::Binary(operator, left, right, place) => {
+                binary(*operator, self.compile(left, scope)?, self.compile(right, scope)?, *place)?
+            }
             &Expr::Match { how, is_negated, ignores_case, ref value, ref pattern, place } => {
                 let value = Box::new(self.compile(value, scope)?.expr);
                 let pattern = self.compile(pattern, scope)?;
@@ -115,7 +117,7 @@ impl<'a> QueryRun<'a> {
         for item in list {
             let table = match item {
                 Expr::Query(query) => Some(self.table(query)?),
-                Expr::Name(name, _) if !has_column(scope, name) => self.binding_table(name),
+                Expr::Name(name, _) if column(scope, name).is_none() => self.binding_table(name),
                 _ => None,
             };
             match table {
@@ -130,12 +132,12 @@ impl<'a> QueryRun<'a> {
     }
 
     fn name(&self, name: &str, place: Place, scope: &ColumnScope) -> Result<TypedExpr> {
-        if let Some(at) = scope.columns.iter().position(|column| column.name == name) {
+        if let Some(column) = column(scope, name) {
             if scope.aggregates.is_some() {
                 let hint = format!("use it in an aggregate such as max({name}), or put it behind by");
                 return Err(place.error(format!("{name} has many values for each row of summarize; {hint}")));
             }
-            return Ok(TypedExpr::new(Compiled::Column(at), scope.columns[at].kind));
+            return Ok(column);
         }
         match self.binding(name) {
             Some(Binding::Scalar(value, kind)) => Ok(TypedExpr::constant(value, kind)),
@@ -173,29 +175,6 @@ impl<'a> QueryRun<'a> {
             None => base.expr,
         };
         Ok(TypedExpr::new(Compiled::Path(base.into(), compiled), Type::Dynamic))
-    }
-
-    fn binary(
-        &self,
-        operator: Binary,
-        left: &Expr,
-        right: &Expr,
-        place: Place,
-        scope: &ColumnScope,
-    ) -> Result<TypedExpr> {
-        let left = self.compile(left, scope)?;
-        let right = self.compile(right, scope)?;
-        use Binary::{Add, Divide, Modulo, Multiply, Subtract};
-        let is_arithmetic = matches!(operator, Add | Subtract | Multiply | Divide | Modulo);
-        let kind = if is_arithmetic { arithmetic_type(operator, left.kind, right.kind) } else { Type::Bool };
-        if is_arithmetic && [left.kind, right.kind].contains(&Type::String) {
-            return Err(
-                place.error("texts cannot be calculated with; join them with strcat(), convert them with todouble()")
-            );
-        }
-        let is_constant = left.as_constant().is_some() && right.as_constant().is_some();
-        let typed = TypedExpr::new(Compiled::Binary(operator, left.expr.into(), right.expr.into()), kind);
-        Ok(if is_constant { fold(typed) } else { typed })
     }
 
     fn call(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<TypedExpr> {
@@ -292,11 +271,7 @@ impl<'a> QueryRun<'a> {
             }
             "column_ifexists" | "columnifexists" => {
                 needs(2, 2)?;
-                let column = text(0)?;
-                match scope.columns.iter().position(|known| known.name == column) {
-                    Some(at) => TypedExpr::new(Compiled::Column(at), scope.columns[at].kind),
-                    None => compile(1)?,
-                }
+                column(scope, &text(0)?).map_or_else(|| compile(1), Ok)?
             }
             "extract" => {
                 needs(3, 4)?;
@@ -361,8 +336,24 @@ impl<'a> QueryRun<'a> {
     }
 }
 
-fn has_column(scope: &ColumnScope, name: &str) -> bool {
-    scope.columns.iter().any(|column| column.name == name)
+fn binary(operator: Binary, left: TypedExpr, right: TypedExpr, place: Place) -> Result<TypedExpr> {
+    use Binary::{Add, Divide, Modulo, Multiply, Subtract};
+    let is_arithmetic = matches!(operator, Add | Subtract | Multiply | Divide | Modulo);
+    let kind = if is_arithmetic { arithmetic_type(operator, left.kind, right.kind) } else { Type::Bool };
+    if is_arithmetic && [left.kind, right.kind].contains(&Type::String) {
+        return Err(
+            place.error("texts cannot be calculated with; join them with strcat(), convert them with todouble()")
+        );
+    }
+    let is_constant = left.as_constant().is_some() && right.as_constant().is_some();
+    let typed = TypedExpr::new(Compiled::Binary(operator, left.expr.into(), right.expr.into()), kind);
+    Ok(if is_constant { fold(typed) } else { typed })
+}
+
+/// The column of this name.
+fn column(scope: &ColumnScope, name: &str) -> Option<TypedExpr> {
+    let at = scope.columns.iter().position(|column| column.name == name)?;
+    Some(TypedExpr::new(Compiled::Column(at), scope.columns[at].kind))
 }
 
 /// Computes what is the same for all rows once.

@@ -30,10 +30,9 @@ impl<'a> QueryRun<'a> {
     pub fn operator<'r>(&'r self, operator: &Operator, place: Place, plan: &mut QueryPlan<'r>) -> Result<()> {
         match operator {
             Operator::Where(condition) => self.filter(condition, plan)?,
-            Operator::Extend(items) | Operator::Serialize(items) => {
-                if matches!(operator, Operator::Serialize(_)) {
-                    plan.is_ordered = true;
-                }
+            Operator::Extend(items) => self.extend(items, plan)?,
+            Operator::Serialize(items) => {
+                plan.is_ordered = true;
                 self.extend(items, plan)?;
             }
             Operator::Project(items) => {
@@ -61,13 +60,9 @@ impl<'a> QueryRun<'a> {
             }
             Operator::Summarize { aggregates, by } => self.summarize(aggregates, by, plan)?,
             Operator::Sort(keys) => self.sort(keys, None, plan)?,
-            Operator::Top(count, keys) => {
-                let most = self.number(count, place)?;
-                self.sort(keys, Some(most), plan)?;
-            }
+            Operator::Top(count, keys) => self.sort(keys, Some(self.number(count, place)?), plan)?,
             Operator::Take(count) => {
-                let most = self.number(count, place)?;
-                plan.stages.push(Box::new(Take(most)));
+                plan.stages.push(Box::new(Take(self.number(count, place)?)));
                 plan.is_plain = false;
             }
             Operator::Distinct(items) => {
@@ -298,9 +293,7 @@ fn time_range(condition: &Compiled, time: Option<usize>) -> TimeRange {
                 _ => return all,
             };
             match operator {
-                Binary::Less | Binary::LessEqual | Binary::Greater | Binary::GreaterEqual if is_lower => {
-                    TimeRange { from: at, ..all }
-                }
+                _ if is_lower => TimeRange { from: at, ..all },
                 Binary::Less | Binary::LessEqual | Binary::Greater | Binary::GreaterEqual => {
                     TimeRange { to: at.saturating_add(1), ..all }
                 }

@@ -203,14 +203,11 @@ impl Parser {
             Token::Word(word) => {
                 self.at += 1;
                 match word.as_str() {
-                    "true" | "True" | "TRUE" => return Ok(Expr::Literal(Value::Bool(true))),
-                    "false" | "False" | "FALSE" => return Ok(Expr::Literal(Value::Bool(false))),
-                    _ => {}
+                    "true" | "True" | "TRUE" => Ok(Expr::Literal(Value::Bool(true))),
+                    "false" | "False" | "FALSE" => Ok(Expr::Literal(Value::Bool(false))),
+                    _ if self.is_sign("(") => self.call(word, place),
+                    _ => Ok(Expr::Name(word, place)),
                 }
-                if !self.is_sign("(") {
-                    return Ok(Expr::Name(word, place));
-                }
-                self.call(word, place)
             }
             _ => Err(self.unexpected("a value")),
         }

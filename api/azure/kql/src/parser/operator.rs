@@ -66,16 +66,9 @@ impl Parser {
                 Ok((new, parser.name()?, place))
             })?),
             "summarize" => self.summarize()?,
-            "order" | "sort" => {
-                self.expect("by")?;
-                Operator::Sort(self.list(Parser::sort_key)?)
-            }
+            "order" | "sort" => Operator::Sort(self.sort_keys()?),
             "take" | "limit" => Operator::Take(self.expression()?),
-            "top" => {
-                let count = self.expression()?;
-                self.expect("by")?;
-                Operator::Top(count, self.list(Parser::sort_key)?)
-            }
+            "top" => Operator::Top(self.expression()?, self.sort_keys()?),
             "distinct" => Operator::Distinct(self.list(Parser::item)?),
             "count" => Operator::Count,
             "render" => self.render()?,
@@ -138,6 +131,11 @@ impl Parser {
             self.at += 1;
         }
         Ok(())
+    }
+
+    fn sort_keys(&mut self) -> Result<Vec<SortKey>> {
+        self.expect("by")?;
+        self.list(Parser::sort_key)
     }
 
     fn sort_key(&mut self) -> Result<SortKey> {

@@ -54,9 +54,8 @@ impl Cluster {
             "resourceUID": self.uid,
         });
         properties.extend(own.as_object().cloned().unwrap_or_default());
-        properties
-            .entry("identityProfile")
-            .or_insert_with(|| json!({"kubeletidentity": self.default_kubelet_identity()}));
+        let default_identities = || json!({"kubeletidentity": self.default_kubelet_identity()});
+        properties.entry("identityProfile").or_insert_with(default_identities);
         for (addon, identity) in self.addon_identities() {
             *properties.addon_profiles_mut().entry_mut(addon).identity_mut() = identity;
         }
@@ -67,10 +66,9 @@ impl Cluster {
         self.show_private_names(&mut properties);
 
         let mut envelope = self.envelope.clone();
-        envelope.remove(PROFILE_FIELD);
-        envelope.remove(POD_RANGE_SINCE);
-        envelope.remove(API_HOST);
-        envelope.remove(WITHIN_QUOTA);
+        for hidden in [PROFILE_FIELD, POD_RANGE_SINCE, API_HOST, WITHIN_QUOTA] {
+            envelope.remove(hidden);
+        }
         if let Some(principal) = self.principal() {
             let tenant = if self.tenant.is_empty() { guid("tenant") } else { self.tenant.clone() };
             envelope.identity_mut().set_principal_id(principal);

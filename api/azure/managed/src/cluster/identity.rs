@@ -8,7 +8,7 @@ use super::documents::{Envelope, ManagedClusterProperties, UserAssignedIdentity}
 use crate::error::{ArmError, ArmResult};
 use crate::guid::guid;
 use crate::resource::Reference;
-use crate::resource::documents::WORKSPACES;
+use crate::resource::documents::{IDENTITIES, WORKSPACES};
 
 impl Cluster {
     /// Whether users log in with tokens of the region's directory.
@@ -63,12 +63,9 @@ impl Cluster {
 
     /// An identity that the service keeps in the node resource group. `owner` makes its ids differ from the others.
     fn own_identity(&self, name: &str, owner: &str) -> UserAssignedIdentity {
-        let subscription = &self.subscription;
-        let group = self.node_resource_group();
+        let group = format!("/subscriptions/{}/resourcegroups/{}", self.subscription, self.node_resource_group());
         UserAssignedIdentity::from(json!({
-            "resourceId": format!(
-                "/subscriptions/{subscription}/resourcegroups/{group}/providers/Microsoft.ManagedIdentity/userAssignedIdentities/{name}"
-            ),
+            "resourceId": format!("{group}/providers/{IDENTITIES}/{name}"),
             "clientId": guid(&format!("{}/{owner}/client", self.uid)),
             "objectId": guid(&format!("{}/{owner}/object", self.uid)),
         }))
@@ -151,10 +148,8 @@ impl Cluster {
             ("aadProfile.managed", before.is_some_and(Cluster::has_entra) && !self.has_entra()),
             ("oidcIssuerProfile.enabled", before.is_some_and(Cluster::has_issuer) && !self.has_issuer()),
         ];
-        match permanent.into_iter().find(|(_, is_turned_off)| *is_turned_off) {
-            Some((name, _)) => Err(ArmError::parameter(name, format!("{name} cannot be turned off once it is on."))),
-            None => Ok(()),
-        }
+        let Some((name, _)) = permanent.into_iter().find(|(_, is_turned_off)| *is_turned_off) else { return Ok(()) };
+        Err(ArmError::parameter(name, format!("{name} cannot be turned off once it is on.")))
     }
 
     /// Settings that are on, each with the setting that it needs and that is off.

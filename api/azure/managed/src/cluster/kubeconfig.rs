@@ -11,12 +11,9 @@ use crate::login::CLUSTER_AUDIENCE;
 /// the name of their context.
 pub fn kubeconfig(cluster: &Cluster, credentials: &Kubeconfig, role: &str) -> String {
     let key = kelson_common::tls::kubeconfig_key(&String::from_utf8_lossy(&credentials.client_key));
-    format!(
-        "{}    client-certificate-data: {}\n    client-key-data: {}\n",
-        without_secrets(cluster, credentials, role),
-        STANDARD.encode(&credentials.client_certificate),
-        STANDARD.encode(key),
-    )
+    let certificate = STANDARD.encode(&credentials.client_certificate);
+    let start = without_secrets(cluster, credentials, role);
+    format!("{start}    client-certificate-data: {certificate}\n    client-key-data: {}\n", STANDARD.encode(key))
 }
 
 /// A kubeconfig whose user gets tokens from `kubelogin`. Its login method is that of the Azure CLI, because the others

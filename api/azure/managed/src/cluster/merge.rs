@@ -217,18 +217,13 @@ impl Cluster {
             Some(Value::String(text)) => text,
             Some(_) => return Err(ArmError::parameter("kubernetesVersion", "kubernetesVersion must be a text.")),
         };
-        match before {
-            None => self.target_version = self.resolve_version(asked)?.to_string(),
-            Some(before) => {
-                let current = before.control_plane();
-                if !current.satisfies(asked) {
-                    let next = self.resolve_version(asked)?;
-                    if !current.can_upgrade_to(next) {
-                        current.check_upgrade(next)?;
-                    }
-                    self.target_version = next.to_string();
-                }
+        let current = before.map(Cluster::control_plane);
+        if current.is_none_or(|current| !current.satisfies(asked)) {
+            let next = self.resolve_version(asked)?;
+            if let Some(current) = current.filter(|current| !current.can_upgrade_to(next)) {
+                current.check_upgrade(next)?;
             }
+            self.target_version = next.to_string();
         }
         if !asked.is_empty() || self.asked_version.is_empty() {
             self.asked_version = if asked.is_empty() { self.target_version.clone() } else { asked.into() };

@@ -13,10 +13,8 @@ mod kubeconfig;
 mod merge;
 mod merge_pool;
 pub mod network;
-mod network_policy;
 pub(crate) mod node_guard;
 mod outbound;
-mod private_access;
 mod profile;
 pub(crate) mod real_vms;
 mod references;
@@ -36,7 +34,7 @@ use documents::Envelope;
 use version::Version;
 
 pub use crate::guid::guid;
-pub(crate) use access::invalid_access;
+pub(crate) use access::{PrivateZone, invalid_access};
 pub(crate) use kelson_clusters::cluster::ClusterRecord;
 pub use kelson_clusters::cluster::{
     Asleep, AuthorizedRanges, Extensions, PROVISIONERS, PrivateAddress, Rotations, SECRETS_STORE_DRIVER, kubernetes,
@@ -44,7 +42,6 @@ pub use kelson_clusters::cluster::{
 pub(crate) use kubeconfig::entra_kubeconfig;
 pub use kubeconfig::kubeconfig;
 pub use merge::ClusterRequest;
-pub(crate) use private_access::PrivateZone;
 
 /// Members of the control plane in the paid tiers: one of them may fail.
 const PAID_MEMBERS: usize = 3;

@@ -1,4 +1,4 @@
-//! Address ranges of a cluster, from `networkProfile`.
+//! Address ranges, network plugin and network policy of a cluster, from `networkProfile`.
 
 use std::net::Ipv4Addr;
 
@@ -10,10 +10,12 @@ use serde_json::{Value, json};
 use super::Cluster;
 use super::documents::{ManagedClusterProperties, NetworkProfile};
 use crate::error::{ArmError, ArmResult};
+use crate::pool::real::MACHINE_TAG;
 
 pub use kelson_clusters::cluster::network::{Range, range};
 
 const PROFILE: &str = "networkProfile";
+const POLICY: &str = "networkProfile.networkPolicy";
 /// Default range of pods.
 const PODS: &str = "10.128.0.0/9";
 /// Settings that a cluster keeps from its creation on, and their defaults. An empty text means the default.
@@ -187,9 +189,8 @@ impl Cluster {
             self.properties.network_profile_mut().set_dns_service_ip(dns.to_string());
         }
         let dns = self.network().dns_service_ip();
-        let is_inside =
-            |address: &Ipv4Addr| services.contains(address) && address.to_bits() > services.addr().to_bits() + 1;
-        if !dns.parse().is_ok_and(|address| is_inside(&address)) {
+        let is_inside = |dns: Ipv4Addr| services.contains(&dns) && dns.to_bits() > services.addr().to_bits() + 1;
+        if !dns.parse().is_ok_and(is_inside) {
             let why = "it must be inside of serviceCidr, after its first two addresses";
             return Err(invalid("dnsServiceIP", dns, why));
         }
@@ -216,5 +217,36 @@ impl Cluster {
             Some(_) => return Err(invalid(&plural, &list.to_string(), &format!("it must hold only the {name}"))),
         }
         Ok(())
+    }
+
+    /// `azure` or `calico`; empty if its nodes filter no traffic. A VM boots with the setting and keeps it, so a
+    /// change replaces the VMs as an upgrade does.
+    pub(crate) fn network_policy(&self) -> &str {
+        let engine = self.network().network_policy();
+        if ["azure", "calico"].contains(&engine) { engine } else { "" }
+    }
+
+    /// Checks the network policy if a request has changed it.
+    pub(super) fn check_network_policy(&self, before: Option<&Cluster>) -> ArmResult<()> {
+        let old = before.map_or("", Cluster::network_policy);
+        let new = self.network_policy();
+        if old == new {
+            return Ok(());
+        }
+        let plugin = self.network().network_plugin();
+        let real = before.into_iter().flat_map(Cluster::live_pools).filter(|record| record.is_real);
+        let mut tags = real.flat_map(|record| record.pool.tags.keys());
+        let why = match (new, plugin) {
+            ("azure", "kubenet") | ("azure" | "calico", "none") => {
+                format!("{new} does not work with the network plugin {plugin}")
+            }
+            _ if !old.is_empty() && !new.is_empty() => format!("set it to none before it changes from {old} to {new}"),
+            // The region cannot start these again with other rules.
+            _ if tags.any(|tag| tag.starts_with(MACHINE_TAG)) => {
+                "it cannot change while other machines are in a pool; remove their tags first".into()
+            }
+            _ => return Ok(()),
+        };
+        Err(ArmError::parameter(POLICY, format!("The value of parameter {POLICY} is invalid: {why}.")))
     }
 }

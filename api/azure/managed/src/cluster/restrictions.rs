@@ -9,56 +9,53 @@ use crate::error::{ArmError, ArmResult};
 use crate::pool::Pool;
 use crate::property::{self, Property, Section, State};
 
-/// A refused property. Null, empty and accepted values restrict nothing, in any letter case.
-struct Restriction(&'static Property);
-
 /// A value that is not enforced.
 struct Unenforced<'a> {
     /// Path of the value.
     target: String,
     value: &'a Value,
-    /// Path of its [`Restriction`].
-    rule: &'static str,
-    reason: &'static str,
+    rule: &'static Property,
 }
 
-impl Restriction {
+/// The search for the values of a refused property. Null, empty and accepted values restrict nothing, in any letter
+/// case.
+struct Search<'a> {
+    rule: &'static Property,
+    found: Vec<Unenforced<'a>>,
+}
+
+impl<'a> Search<'a> {
     /// Adds the restricting values in `value`. `rest`: keys of the path that are still to be followed. The service
     /// reads keys in any letter case.
-    fn collect<'a>(&self, value: &'a Value, rest: &[&str], target: String, found: &mut Vec<Unenforced<'a>>) {
-        let is_harmless = |text: &str| self.0.accepted.split(' ').any(|harmless| harmless.eq_ignore_ascii_case(text));
+    fn collect(&mut self, value: &'a Value, rest: &[&str], target: String) {
+        let rule = self.rule;
+        let is_harmless = |text: &str| rule.accepted.split(' ').any(|harmless| harmless.eq_ignore_ascii_case(text));
         match value {
-            Value::Object(fields) => self.collect_fields(fields, rest, &format!("{target}."), found),
+            Value::Object(fields) => self.collect_fields(fields, rest, &format!("{target}.")),
             Value::Null => {}
             Value::Array(items) if items.iter().all(|item| item.as_str().is_some_and(is_harmless)) => {}
             Value::String(text) if text.is_empty() || is_harmless(text) => {}
             Value::Bool(flag) if is_harmless(&flag.to_string()) => {}
-            _ => found.push(Unenforced { target, value, rule: &self.0.path, reason: &self.0.note }),
+            _ => self.found.push(Unenforced { target, value, rule }),
         }
     }
 
-    fn collect_fields<'a>(
-        &self,
-        fields: &'a Map<String, Value>,
-        rest: &[&str],
-        prefix: &str,
-        found: &mut Vec<Unenforced<'a>>,
-    ) {
-        for (key, value) in
-            fields.iter().filter(|(key, _)| rest.first().is_none_or(|one| one.eq_ignore_ascii_case(key)))
-        {
-            self.collect(value, rest.get(1..).unwrap_or_default(), format!("{prefix}{key}"), found);
+    fn collect_fields(&mut self, fields: &'a Map<String, Value>, rest: &[&str], prefix: &str) {
+        let on_path = fields.iter().filter(|(key, _)| rest.first().is_none_or(|one| one.eq_ignore_ascii_case(key)));
+        for (key, value) in on_path {
+            self.collect(value, rest.get(1..).unwrap_or_default(), format!("{prefix}{key}"));
         }
     }
 }
 
 fn unenforced(section: Section, fields: &Map<String, Value>) -> Vec<Unenforced<'_>> {
-    let mut found = Vec::new();
-    for restriction in property::all(section).filter(|row| row.state == State::Refused).map(Restriction) {
-        let keys: Vec<&str> = restriction.0.path.split('.').map(|key| key.trim_end_matches("[]")).collect();
-        restriction.collect_fields(fields, &keys, "", &mut found);
-    }
-    found
+    let searches = property::all(section).filter(|row| row.state == State::Refused).flat_map(|rule| {
+        let keys: Vec<&str> = rule.path.split('.').map(|key| key.trim_end_matches("[]")).collect();
+        let mut search = Search { rule, found: Vec::new() };
+        search.collect_fields(fields, &keys, "");
+        search.found
+    });
+    searches.collect()
 }
 
 /// Refuses restrictions that are not enforced, unless `before` has the same ones.
@@ -68,7 +65,7 @@ fn check(section: Section, after: &Map<String, Value>, before: Option<&Map<Strin
         stored.iter().any(|old| old.target.eq_ignore_ascii_case(&new.target) && old.value == new.value)
     };
     let Some(new) = unenforced(section, after).into_iter().find(|new| !is_stored(new)) else { return Ok(()) };
-    let Unenforced { target, reason, .. } = new;
+    let Unenforced { target, rule: Property { note: reason, .. }, .. } = new;
     let message = format!(
         "The value of parameter {target} is not supported, because this region cannot enforce it: {reason}. Leave the \
          parameter out."
@@ -90,11 +87,10 @@ impl Cluster {
 
     /// A sentence on each stored restriction that has no effect.
     pub(crate) fn restriction_warnings(&self) -> Vec<String> {
-        let own = unenforced(Section::Cluster, &self.properties)
-            .into_iter()
-            .chain(unenforced(Section::Envelope, &self.envelope));
+        let own = [(Section::Cluster, &self.properties), (Section::Envelope, &self.envelope)];
+        let own = own.into_iter().flat_map(|(section, fields)| unenforced(section, fields));
         let pools = self.pools.iter().flat_map(|record| unenforced(Section::Pool, &record.pool.rest));
-        let warning = |found: Unenforced<'_>| format!("{} is set and NOT enforced: {}", found.rule, found.reason);
+        let warning = |Unenforced { rule, .. }| format!("{} is set and NOT enforced: {}", rule.path, rule.note);
         let mut warnings: Vec<String> = own.chain(pools).map(warning).chain(self.prerequisite_warnings()).collect();
         if self.has_automatic_sku() && !self.is_automatic() {
             warnings.push("sku.name is set and NOT enforced: only new clusters get the presets of Automatic".into());

@@ -4,7 +4,7 @@ use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::fault::{Outcome, invalid};
-use super::functions::{Call, dates};
+use super::functions::{self, Call, dates};
 use crate::guid::random_guid;
 use crate::resource::documents::Resource;
 
@@ -47,10 +47,10 @@ impl Context {
         group.or(own).map_or(root.clone(), |group| format!("{root}/resourceGroups/{group}"))
     }
 
-    /// The result of a function of the scope; `None` for other functions.
-    pub(super) fn call(&self, call: &Call<'_>) -> Outcome<Option<Value>> {
+    /// Calls a function of the scope, or else one that needs only its arguments.
+    pub(super) fn call(&self, call: &Call<'_>) -> Outcome {
         let root = format!("/subscriptions/{}", self.subscription);
-        Ok(Some(match call.name {
+        Ok(match call.name {
             "resourcegroup" => match &self.group {
                 Some(group) => group.clone(),
                 None => return invalid("resourceGroup() is not expected in a deployment to a subscription"),
@@ -82,8 +82,8 @@ impl Context {
                 let path = typed_path(call.text(1)?, texts.get(2..).unwrap_or_default())?;
                 format!("{}/providers/{path}", call.text(0)?).into()
             }
-            _ => return Ok(None),
-        }))
+            _ => functions::call(call)?,
+        })
     }
 
     /// The type is the first argument with a slash. Subscription and group may come before it.

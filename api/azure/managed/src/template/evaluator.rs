@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::context::Context;
 use super::expression::{self, Expression};
-use super::fault::{Budget, Fault, Lookup, Outcome, field, invalid, property};
-use super::functions::{self, COMPUTED, Call, index};
+use super::fault::{Budget, Fault, Lookup, Outcome, field, has_text, invalid, property};
+use super::functions::{COMPUTED, Call, index};
 
 /// Most rounds of a `copy` loop, as in Azure.
 pub(super) const MAX_COPIES: i64 = 800;
@@ -132,18 +132,15 @@ impl Template {
     fn object(&mut self, fields: &Map<String, Value>, is_open: Option<&std::cell::Cell<bool>>) -> Outcome {
         let mut object = Map::new();
         for (key, value) in fields {
-            match value.as_array().filter(|_| key.eq_ignore_ascii_case("copy")) {
-                Some(loops) => {
-                    for copy in loops {
-                        let name = self.text(field(copy, "name"), "the name of a copy")?;
-                        let items = self.copies(copy, &name, false, |this| this.partial(field(copy, "input"), is_open));
-                        object.insert(name, items?.into());
-                    }
+            if let Some(loops) = value.as_array().filter(|_| key.eq_ignore_ascii_case("copy")) {
+                for copy in loops {
+                    let name = self.text(field(copy, "name"), "the name of a copy")?;
+                    let items = self.copies(copy, &name, false, |this| this.partial(field(copy, "input"), is_open));
+                    object.insert(name, items?.into());
                 }
-                None => {
-                    let name = self.text(&key.as_str().into(), "a key")?;
-                    object.insert(name, self.partial(value, is_open).map_err(|fault| fault.at(key))?);
-                }
+            } else {
+                let name = self.text(&key.as_str().into(), "a key")?;
+                object.insert(name, self.partial(value, is_open).map_err(|fault| fault.at(key))?);
             }
         }
         Ok(object.into())
@@ -257,7 +254,7 @@ impl Template {
                 let action = Some((name.into(), call.arguments.get(2).cloned().unwrap_or_default()));
                 self.look_up(Lookup { id: self.id_of(call.text(0)?)?, action })
             }
-            _ => self.context.call(call)?.map_or_else(|| functions::call(call), Ok),
+            _ => self.context.call(call),
         }
     }
 
@@ -302,9 +299,7 @@ impl Template {
         let variables = field(&source, "variables");
         self.memoized("variable", name, |this| {
             let mut loops = field(variables, "copy").as_array().into_iter().flatten();
-            let copy =
-                loops.find(|copy| field(copy, "name").as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
-            match (copy, property(variables, name)) {
+            match (loops.find(|copy| has_text(copy, "name", name)), property(variables, name)) {
                 (Some(copy), _) => {
                     this.copies(copy, name, false, |this| this.value(field(copy, "input"))).map(Value::from)
                 }
@@ -328,8 +323,7 @@ impl Template {
     fn user_function(&mut self, call: &Call<'_>) -> Outcome {
         let source = self.source.clone();
         let (namespace, member) = call.name.rsplit_once('.').unwrap_or_default();
-        let is_it =
-            |one: &&Value| field(one, "namespace").as_str().is_some_and(|own| own.eq_ignore_ascii_case(namespace));
+        let is_it = |one: &&Value| has_text(one, "namespace", namespace);
         self.budget.spend(field(&source, "functions").as_array().map_or(0, Vec::len) * 16)?;
         let mut spaces = field(&source, "functions").as_array().into_iter().flatten().filter(is_it);
         let Some(function) = spaces.find_map(|space| property(field(space, "members"), member)) else {
@@ -366,8 +360,7 @@ impl Template {
     }
 
     fn reference(&mut self, call: &Call<'_>) -> Outcome {
-        let is_full =
-            call.arguments.iter().skip(1).any(|one| one.as_str().is_some_and(|one| one.eq_ignore_ascii_case("full")));
+        let is_full = call.arguments.iter().skip(1).filter_map(Value::as_str).any(|it| it.eq_ignore_ascii_case("full"));
         let read = |id: String| {
             let resource = self.budget.admit(self.look_up(Lookup { id, action: None })?)?;
             Ok(if is_full { resource } else { field(&resource, "properties").clone() })

@@ -63,6 +63,11 @@ pub fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
     property(object, name).unwrap_or(&Value::Null)
 }
 
+/// Whether a property is this text. Both may have any letter case.
+pub fn has_text(object: &Value, name: &str, text: &str) -> bool {
+    field(object, name).as_str().is_some_and(|own| own.eq_ignore_ascii_case(text))
+}
+
 /// The work that a deployment has done. Clones share it.
 #[derive(Clone, Default)]
 pub struct Budget(Arc<AtomicUsize>);

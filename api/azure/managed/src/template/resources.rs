@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use super::context::typed_path;
 use super::evaluator::{Arguments, Locals, Round, Template};
 use super::expression::is_bracketed;
-use super::fault::{Fault, Outcome, field, invalid, property};
+use super::fault::{Fault, Outcome, field, has_text, invalid, property};
 use super::parameters::type_name;
 use crate::resource::deployment;
 
@@ -56,7 +56,7 @@ struct Parent {
 impl Instance {
     /// Whether it is a nested deployment.
     pub fn is_nested(&self) -> bool {
-        field(&self.definition, "type").as_str().is_some_and(|kind| kind.eq_ignore_ascii_case(deployment::KIND))
+        has_text(&self.definition, "type", deployment::KIND)
     }
 
     /// The API version that the template names.

@@ -56,7 +56,7 @@ impl Invoice {
     }
 
     /// Adds usage lines of the same period.
-    pub(crate) fn add_lines(&mut self, lines: Vec<InvoiceLine>) {
+    pub(crate) fn add_lines(&mut self, lines: impl IntoIterator<Item = InvoiceLine>) {
         for line in lines {
             let key = (&line.owner, &line.region, &line.meter);
             match self.lines.binary_search_by(|known| (&known.owner, &known.region, &known.meter).cmp(&key)) {
@@ -94,30 +94,27 @@ pub fn invoice<'a>(
     let used = lifetimes.into_iter().map(|lifetime| (lifetime, lifetime.within(&so_far, now)));
     let used: Vec<(&Lifetime, Period)> = used.filter(|(_, used)| used.seconds() > 0).collect();
     let coverage = cover(catalogue, &used, reservations, &so_far);
-    let mut lines: BTreeMap<(Owner, String, String), InvoiceLine> = BTreeMap::new();
-    for ((lifetime, used), covered) in used.iter().zip(coverage.covered) {
-        let meter = meter(catalogue, lifetime);
-        let key = (lifetime.owner.clone(), lifetime.region.clone(), meter.clone());
-        let line = lines.entry(key).or_insert_with(|| InvoiceLine {
-            owner: lifetime.owner.clone(),
-            region: lifetime.region.clone(),
-            meter,
-            seconds: 0,
-            covered_seconds: 0,
-            amount: Amount::default(),
-            is_priced: true,
-        });
-        line.seconds += used.seconds();
-        line.covered_seconds += covered;
-        match price(catalogue, lifetime, used.seconds(), covered) {
-            Some(amount) => line.amount += amount,
-            None => line.is_priced = false,
-        }
-    }
     let reservations = reservations.iter().zip(coverage.used);
     let reservations = reservations.map(|(reservation, used)| reservation_line(catalogue, reservation, &so_far, used));
     let reservations = reservations.filter(|line| line.seconds > 0).collect();
-    Invoice { period, lines: lines.into_values().collect(), reservations }
+
+    let mut invoice = Invoice { period, lines: Vec::new(), reservations };
+    let usage = used.iter().zip(coverage.covered);
+    invoice.add_lines(usage.map(|((lifetime, used), covered)| usage_line(catalogue, lifetime, used, covered)));
+    invoice
+}
+
+fn usage_line(catalogue: &Catalogue, lifetime: &Lifetime, used: &Period, covered_seconds: u64) -> InvoiceLine {
+    let amount = price(catalogue, lifetime, used.seconds(), covered_seconds);
+    InvoiceLine {
+        owner: lifetime.owner.clone(),
+        region: lifetime.region.clone(),
+        meter: meter(catalogue, lifetime),
+        seconds: used.seconds(),
+        covered_seconds,
+        amount: amount.unwrap_or_default(),
+        is_priced: amount.is_some(),
+    }
 }
 
 fn meter(catalogue: &Catalogue, lifetime: &Lifetime) -> String {

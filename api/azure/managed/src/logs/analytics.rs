@@ -45,14 +45,8 @@ pub fn parse_timespan(text: &str, now: Ticks) -> Option<TimeRange> {
     };
     match (parse_iso_duration(start), parse_iso_duration(end)) {
         (None, None) => Some(TimeRange { from: parse_datetime(start)?, to: parse_datetime(end)? }),
-        (None, Some(span)) => {
-            let from = parse_datetime(start)?;
-            Some(TimeRange { from, to: from.saturating_add(span) })
-        }
-        (Some(span), None) => {
-            let to = parse_datetime(end)?;
-            Some(TimeRange { from: to.saturating_sub(span), to })
-        }
+        (None, Some(span)) => parse_datetime(start).map(|from| TimeRange { from, to: from.saturating_add(span) }),
+        (Some(span), None) => parse_datetime(end).map(|to| TimeRange { from: to.saturating_sub(span), to }),
         (Some(_), Some(_)) => None,
     }
 }

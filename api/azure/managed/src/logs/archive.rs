@@ -69,10 +69,8 @@ fn open(folder: &Path, feed: &Feed) -> io::Result<LogStore> {
 
 /// The archive has numbers of its own: those of a cluster begin again when its logs are deleted.
 fn keep_all(folder: &Path, sent: &[Segment], kept: &[Segment]) -> io::Result<()> {
-    let mut known = HashMap::new();
-    for segment in kept {
-        known.insert(segment.fingerprint()?, segment);
-    }
+    let known = kept.iter().map(|segment| Ok((segment.fingerprint()?, segment)));
+    let known = known.collect::<io::Result<HashMap<_, _>>>()?;
 
     let first_unused = kept.last().map_or(1, |last| last.number + 1);
     for (segment, unused) in sent.iter().zip(first_unused..) {

@@ -107,9 +107,8 @@ impl Feed {
     /// The parts of `range` in which rows of a table were sent.
     pub(super) fn ranges(&self, table: &str, range: TimeRange) -> impl Iterator<Item = (TimeRange, &Selection)> {
         let sending = self.periods.iter().filter(move |period| period.selection.has_table(table));
-        sending
-            .map(move |period| (period.range().and(range), &period.selection))
-            .filter(|(part, _)| part.from < part.to)
+        let parts = sending.map(move |period| (period.range().and(range), &period.selection));
+        parts.filter(|(part, _)| part.from < part.to)
     }
 
     /// Hands over the rows of `store` that were sent.

@@ -3,12 +3,11 @@
 //! `data/properties.csv` is the only source. `tests/managed/specification.py` compares it with the models of Azure's
 //! SDK, and `docs/reference/cloud-properties.md` is written from it.
 
-mod keys;
 mod request;
 mod table;
 
-pub use keys::{overlay, respell_key};
-pub use request::{accept, respell, respell_cluster};
+pub use kelson_clusters::pool::overlay;
+pub use request::{accept, respell, respell_cluster, respell_key};
 pub use table::{Property, Section, State, all};
 
 #[cfg(test)]

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use kelson_clusters::pool::overlay;
 use kelson_common::text::closest;
 use serde_json::{Map, Value};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::keys::respell_key;
 use super::table::{Property, Section, State, all};
 use crate::error::{ArmError, ArmResult};
 
@@ -74,11 +74,9 @@ impl Node {
 
     /// Whether a request that has this value says nothing.
     fn is_unset(&self, value: &Value) -> bool {
-        let is_chosen = |property: &Property| property.kind != "text" || property.is("fixed");
-        value.is_null()
-            || self
-                .property
-                .is_some_and(|property| property.state == State::ReadOnly || (*value == "" && is_chosen(property)))
+        let Some(property) = self.property else { return value.is_null() };
+        let is_chosen = property.kind != "text" || property.is("fixed");
+        value.is_null() || property.state == State::ReadOnly || (*value == "" && is_chosen)
     }
 
     fn check_fields(&self, fields: &mut Map<String, Value>, stored: &Value, prefix: &str) -> ArmResult<()> {
@@ -173,6 +171,16 @@ fn mismatch(property: &Property, value: &Value) -> Option<String> {
 /// document that it has read.
 pub fn respell(section: Section, fields: &mut Map<String, Value>) {
     TREES[section as usize].respell_fields(fields);
+}
+
+/// Renames the keys that differ from `name` in letter case only.
+pub fn respell_key(fields: &mut Map<String, Value>, name: &str) {
+    let others = fields.keys().filter(|key| *key != name && key.eq_ignore_ascii_case(name));
+    for key in others.cloned().collect::<Vec<_>>() {
+        if let Some(value) = fields.remove(&key) {
+            overlay(fields, name, &value);
+        }
+    }
 }
 
 /// [`respell`] for a whole cluster with its pools.

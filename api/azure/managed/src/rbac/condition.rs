@@ -1,6 +1,6 @@
 //! Conditions of role assignments (Azure ABAC, version 2.0), with the attributes that AKS has for custom resources.
 
-use super::action::{Action, matches};
+use super::{Action, matches};
 
 /// Longest condition in bytes, as in Azure.
 const MAX_LENGTH: usize = 8192;
@@ -44,11 +44,8 @@ impl Condition {
         }
         let mut parser = Parser { rest: text };
         let node = parser.list(0)?;
-        if parser.rest.trim().is_empty() {
-            Ok(Condition(node))
-        } else {
-            Err("parentheses between AND and OR, or the end")
-        }
+        let is_at_end = parser.rest.trim().is_empty();
+        if is_at_end { Ok(Condition(node)) } else { Err("parentheses between AND and OR, or the end") }
     }
 
     pub(crate) fn holds(&self, action: Action<'_>) -> bool {
@@ -81,13 +78,12 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     /// Passes over a token in any letter case, if it comes next.
     fn take(&mut self, token: &str) -> bool {
-        match self.rest.trim_start().split_at_checked(token.len()) {
-            Some((found, rest)) if found.eq_ignore_ascii_case(token) => {
-                self.rest = rest;
-                true
-            }
-            _ => false,
+        let Some((found, rest)) = self.rest.trim_start().split_at_checked(token.len()) else { return false };
+        let is_next = found.eq_ignore_ascii_case(token);
+        if is_next {
+            self.rest = rest;
         }
+        is_next
     }
 
     fn expect(&mut self, token: &'static str) -> Result<(), &'static str> {

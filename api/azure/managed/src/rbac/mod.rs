@@ -1,6 +1,5 @@
 //! Azure RBAC without its records: role definitions, and the actions that requests ask for.
 
-mod action;
 mod condition;
 mod roles;
 
@@ -11,9 +10,8 @@ use serde_json::Value;
 use crate::guid::guid;
 use crate::resource::documents::{CLUSTERS, Properties, Resource, RoleDefinitionProperties};
 
-pub use action::Action;
-pub(crate) use action::matches;
 pub use condition::Condition;
+pub(crate) use kelson_clusters::text::matches;
 pub use roles::{built_in_roles, role_without_permissions};
 
 pub const ASSIGNMENT: &str = "Microsoft.Authorization/roleAssignments";
@@ -23,6 +21,27 @@ pub const DEFINITION: &str = "Microsoft.Authorization/roleDefinitions";
 const BUILT_IN_GROUPS: &str = "admissionregistration apiextensions apiregistration authentication authorization \
     certificates coordination discovery events flowcontrol.apiserver internal.apiserver metrics networking node \
     rbac.authorization resource scheduling storage storagemigration";
+
+/// An operation such as `Microsoft.ContainerService/managedClusters/read`, in lower case.
+#[derive(Clone, Copy, Debug)]
+pub enum Action<'a> {
+    /// On a resource, through Resource Manager.
+    Management(&'a str),
+    /// On the objects in a cluster. The `*` of an owner does not include these.
+    Data(&'a str),
+    /// A data action with two names: its own, and a general one with `customresources`. `kind` is the plural.
+    CustomResource { name: &'a str, general: &'a str, group: &'a str, kind: &'a str },
+}
+
+impl<'a> Action<'a> {
+    fn names(self) -> impl Iterator<Item = &'a str> {
+        let (name, general) = match self {
+            Action::Management(name) | Action::Data(name) => (name, None),
+            Action::CustomResource { name, general, .. } => (name, Some(general)),
+        };
+        std::iter::once(name).chain(general)
+    }
+}
 
 /// Whether `inner` is `scope` or below it. Both are in lower case.
 pub fn contains(scope: &str, inner: &str) -> bool {

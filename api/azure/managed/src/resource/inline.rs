@@ -89,10 +89,8 @@ fn check_names(list: &str, children: &Value, stored: &Value) -> ArmResult<()> {
         let names = children.as_array().into_iter().flatten().filter_map(|child| Resource::of(child).name());
         names.map(str::to_lowercase).filter(|name| name.contains('/') || !seen.insert(name.clone())).collect()
     };
-    match ambiguous(children).difference(&ambiguous(stored)).next() {
-        Some(name) => Err(ArmError::parameter(list, format!("The name {name:?} has a slash, or is in {list} twice."))),
-        None => Ok(()),
-    }
+    let Some(name) = ambiguous(children).difference(&ambiguous(stored)).next().cloned() else { return Ok(()) };
+    Err(ArmError::parameter(list, format!("The name {name:?} has a slash, or is in {list} twice.")))
 }
 
 /// The ranges in `addressPrefix` and `addressPrefixes`.
@@ -127,11 +125,7 @@ pub fn check_subnets(network: &Value) -> ArmResult<()> {
     }
 
     sort::by_key(&mut all, |(range, _)| *range);
-    match all.windows(2).find(|pair| pair[0].0.contains(&pair[1].0) && pair[0].1 != pair[1].1) {
-        Some(pair) => {
-            let message = format!("The ranges of the subnets {} and {} overlap.", pair[0].1, pair[1].1);
-            Err(ArmError::bad("NetcfgSubnetRangesOverlap", message))
-        }
-        None => Ok(()),
-    }
+    let overlap = all.windows(2).find(|pair| pair[0].0.contains(&pair[1].0) && pair[0].1 != pair[1].1);
+    let Some([(_, one), (_, other)]) = overlap else { return Ok(()) };
+    Err(ArmError::bad("NetcfgSubnetRangesOverlap", format!("The ranges of the subnets {one} and {other} overlap.")))
 }

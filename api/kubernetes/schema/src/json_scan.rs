@@ -3,6 +3,7 @@
 //! The read path never parses an object: the resource version is spliced into the stored bytes, selectors look at
 //! byte ranges. Text comes from the store, so it may be anything: a malformed text yields fewer members, never a panic.
 
+use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::LazyLock;
 
@@ -54,6 +55,52 @@ impl<'a> Iterator for Members<'a> {
     }
 }
 
+/// The ranges of the elements of the array whose `[` is at `at`.
+pub fn elements(text: &[u8], at: usize) -> impl Iterator<Item = Range<usize>> {
+    let mut separator = b'[';
+    let mut at = at;
+    std::iter::from_fn(move || {
+        at = skip_space(text, at);
+        if text.get(at) != Some(&separator) {
+            return None;
+        }
+        let start = skip_space(text, at + 1);
+        at = value_end(text, start).filter(|end| *end > start)?;
+        separator = b',';
+        Some(start..at)
+    })
+}
+
+/// Appends an object without the members of these names. The text behind the last of them is copied unread.
+pub fn append_without(text: &[u8], names: &[&str], to: &mut Vec<u8>) {
+    let mut members = members(text, 0);
+    let mut missing = names.len();
+    let mut is_first = true;
+    to.push(b'{');
+    while missing > 0 {
+        let start = members.at;
+        let Some((name, value)) = members.next() else { break };
+        if names.iter().any(|omitted| omitted.as_bytes() == name) {
+            missing -= 1;
+        } else {
+            append_members(&text[start..value.end], is_first, to);
+            is_first = false;
+        }
+    }
+    append_members(&text[members.at..], is_first, to);
+}
+
+/// Appends a part of an object. It loses its leading comma if it comes first.
+fn append_members(part: &[u8], is_first: bool, to: &mut Vec<u8>) {
+    let part = part.trim_ascii_start();
+    to.extend_from_slice(part.strip_prefix(b",").filter(|_| is_first).unwrap_or(part));
+}
+
+/// Whether JSON text has this string as it is, whichever program wrote it. Go also escapes `<`, `>` and `&`.
+pub fn is_never_escaped(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_graphic() && !br#""\<>&"#.contains(&byte))
+}
+
 /// The range of the member called `key` of the object at `at`.
 pub fn member(text: &[u8], at: usize, key: &str) -> Option<Range<usize>> {
     members(text, at).find(|(name, _)| *name == key.as_bytes()).map(|(_, range)| range)
@@ -86,6 +133,11 @@ pub fn scalar(raw: &[u8]) -> Option<&str> {
         other => other,
     };
     std::str::from_utf8(inner).ok()
+}
+
+/// [`scalar`] that also resolves escapes.
+pub fn unquoted(raw: &[u8]) -> Option<Cow<'_, str>> {
+    scalar(raw).map(Cow::Borrowed).or_else(|| serde_json::from_slice::<String>(raw).ok().map(Cow::Owned))
 }
 
 fn skip_space(text: &[u8], mut at: usize) -> usize {
@@ -337,8 +389,30 @@ mod tests {
         }
 
         #[test]
+        fn elements_agree_with_the_parser(list in prop::collection::vec(value(), 0..5), pretty: bool) {
+            let text = if pretty { serde_json::to_vec_pretty(&list) } else { serde_json::to_vec(&list) }.unwrap();
+            let found = elements(&text, 0).map(|range| serde_json::from_slice::<Value>(&text[range]).unwrap());
+            prop_assert_eq!(found.collect::<Vec<_>>(), list);
+        }
+
+        #[test]
+        fn omitted_members_leave_the_others(
+            mut object in prop::collection::btree_map("[a-e]", value(), 0..5),
+            names in prop::sample::subsequence(vec!["a", "b", "c", "d", "e"], 0..4),
+            pretty: bool,
+        ) {
+            let text = if pretty { serde_json::to_vec_pretty(&object) } else { serde_json::to_vec(&object) }.unwrap();
+            let mut rest = Vec::new();
+            append_without(&text, &names, &mut rest);
+            object.retain(|name, _| !names.contains(&name.as_str()));
+            prop_assert_eq!(serde_json::from_slice::<Value>(&rest).unwrap(), json!(object));
+        }
+
+        #[test]
         fn garbage_never_panics(text in prop::collection::vec(prop::sample::select(b"{}[]\",:\\a1 ".to_vec()), 0..40)) {
             members(&text, 0).for_each(drop);
+            elements(&text, 0).for_each(drop);
+            append_without(&text, &["a"], &mut Vec::new());
             find_all(&text, 0, &|_, depth| ["a", "a"].get(depth).copied(), &mut [0..0, 0..0]);
             let _ = splice(b"", &text, 1, b"");
         }

@@ -4,6 +4,8 @@ use std::cmp::Ordering;
 
 use serde_json::Value;
 
+use crate::json_scan::is_never_escaped;
+
 /// Values that one search visits at most. Unions and recursive descents multiply their number.
 const MAX_VISITS: usize = 1 << 20;
 
@@ -72,7 +74,22 @@ impl JsonPath {
 
     /// Every value that the path leads to. There is none if a step does not fit a value, or the search is too long.
     pub fn find<'a>(&'a self, object: &'a Value) -> Vec<&'a Value> {
-        self.follow(vec![object], &mut 0).unwrap_or_default()
+        self.find_after(0, Some(object))
+    }
+
+    /// The names of the fields with which the path begins. A scan of the text can follow them.
+    pub(super) fn leading_fields(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map_while(|step| match step {
+            Step::Field(name) if is_never_escaped(name) => Some(name.as_str()),
+            _ => None,
+        })
+    }
+
+    /// [`JsonPath::find`] from the value that the first `fields` steps lead to, if they lead to one.
+    pub(super) fn find_after<'a>(&'a self, fields: usize, reached: Option<&'a Value>) -> Vec<&'a Value> {
+        let mut visits = 0;
+        let mut steps = self.0[fields..].iter();
+        steps.try_fold(Vec::from_iter(reached), |values, step| step.apply(values, &mut visits)).unwrap_or_default()
     }
 
     fn follow<'a>(&'a self, mut values: Vec<&'a Value>, visits: &mut usize) -> Option<Vec<&'a Value>> {

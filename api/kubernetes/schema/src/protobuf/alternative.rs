@@ -1,9 +1,11 @@
 //! Fields of `JSONSchemaProps` that hold a schema or something else. In protobuf these are messages with a field for
 //! each; JSON has the value itself.
 
+use std::sync::LazyLock;
+
 use serde_json::{Map, Value};
 
-use super::{DecodeError, Reader, Scope, encode, message};
+use super::{DecodeError, Reader, Scope, message};
 use crate::schema::{self, Type};
 use crate::validate;
 
@@ -16,8 +18,9 @@ pub enum Alternative {
     Array,
 }
 
-fn schema_type() -> Option<&'static Type> {
-    schema::structure("apiextensions", "JSONSchemaProps")
+pub(super) fn schema_type() -> Option<&'static Type> {
+    static TYPE: LazyLock<Option<&Type>> = LazyLock::new(|| schema::structure("apiextensions", "JSONSchemaProps"));
+    *TYPE
 }
 
 /// A schema without the zero values that only protobuf has.
@@ -60,20 +63,5 @@ impl Alternative {
             (Alternative::Bool, None) => is_allowed.into(),
             (Alternative::Array, None) => Value::Null,
         })
-    }
-
-    pub fn encode(self, field: u32, value: &Value, to: &mut Vec<u8>) {
-        let Some(ty) = schema_type() else { return };
-        encode::nested(field, to, |to| match (self, value) {
-            (Alternative::Bool, Value::Bool(is_allowed)) => encode::number(1, i64::from(*is_allowed), to),
-            (Alternative::Bool, schema) => {
-                encode::number(1, 1, to);
-                encode::bytes(2, &encode::message(schema, ty), to);
-            }
-            (Alternative::Array, Value::Array(schemas)) => {
-                schemas.iter().for_each(|schema| encode::bytes(2, &encode::message(schema, ty), to));
-            }
-            (Alternative::Array, schema) => encode::bytes(1, &encode::message(schema, ty), to),
-        });
     }
 }

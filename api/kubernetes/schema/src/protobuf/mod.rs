@@ -17,6 +17,8 @@ pub mod encode;
 mod partial;
 mod range_allocation;
 mod stored;
+mod transcode;
+mod writer;
 
 use std::sync::LazyLock;
 
@@ -29,7 +31,7 @@ use serde_json::{Map, Value};
 pub use self::range_allocation::RangeAllocation;
 pub use self::stored::stored_json;
 use crate::schema::{self, Field, Shape, Type};
-use crate::validate;
+use crate::{json_scan, validate};
 use alternative::Alternative;
 
 /// What every body begins with.
@@ -142,7 +144,23 @@ fn type_of(object: &Value) -> Option<&'static Type> {
 
 /// Encodes an object with `apiVersion` and `kind`. `None` if the kind has no protobuf form.
 pub fn encode(object: &Value) -> Option<Vec<u8>> {
-    type_of(object).map(|ty| encode::object(object, ty)).or_else(|| partial::encode(object))
+    encode_text(object.to_string().as_bytes())
+}
+
+/// [`encode()`] for the JSON text of an object. `None` also if the text is malformed.
+pub fn encode_text(text: &[u8]) -> Option<Vec<u8>> {
+    let member = |name: &str| json_scan::scalar(&text[json_scan::member(text, 0, name)?]);
+    let api_version = member("apiVersion")?;
+    let kind = member("kind")?;
+    let GroupVersion { group, version } = GroupVersion::parse(api_version);
+
+    let mut body = encode::type_meta(api_version, kind);
+    body.reserve(text.len());
+    writer::nested(2, &mut body, |to| match schema::kind(group, version, kind) {
+        Some(ty) => transcode::transcode(text, ty, to),
+        None => partial::append(api_version, kind, text, to),
+    })?;
+    Some(body)
 }
 
 /// Decodes a whole body into an object with `apiVersion` and `kind`.

@@ -1,36 +1,36 @@
 //! `PartialObjectMetadata` and its list, which any kind can be read as.
 
-use serde_json::Value;
+use std::sync::LazyLock;
 
-use super::encode::{bytes, head, message};
-use crate::schema;
-use crate::validate::read::{list, text};
+use super::transcode::transcode;
+use super::writer::nested;
+use crate::json_scan;
+use crate::schema::{self, Type};
 
-/// Encodes one of these two kinds; `None` for others.
-pub(super) fn encode(object: &Value) -> Option<Vec<u8>> {
-    let api_version = text(object, "apiVersion");
-    let kind = text(object, "kind");
+static OBJECT_META: LazyLock<Option<&Type>> = LazyLock::new(|| schema::structure("meta", "ObjectMeta"));
+static LIST_META: LazyLock<Option<&Type>> = LazyLock::new(|| schema::structure("meta", "ListMeta"));
+
+/// Appends the fields of one of these two kinds. `None` for other kinds, and if the text is malformed.
+pub(super) fn append(api_version: &str, kind: &str, text: &[u8], to: &mut Vec<u8>) -> Option<()> {
     // The two versions of the list have their fields in opposite order.
     let (metadata_number, items_number) = match api_version {
         "meta.k8s.io/v1" => (1, 2),
         "meta.k8s.io/v1beta1" => (2, 1),
         _ => return None,
     };
-    let object_meta = schema::structure("meta", "ObjectMeta")?;
-    let list_meta = schema::structure("meta", "ListMeta")?;
-    let partial = |object: &Value| {
-        let mut encoded = Vec::new();
-        bytes(1, &message(&object["metadata"], object_meta), &mut encoded);
-        encoded
-    };
-    let mut raw = Vec::new();
     match kind {
-        "PartialObjectMetadata" => raw = partial(object),
+        "PartialObjectMetadata" => metadata(1, text, (*OBJECT_META)?, to),
         "PartialObjectMetadataList" => {
-            bytes(metadata_number, &message(&object["metadata"], list_meta), &mut raw);
-            list(object, "items").iter().for_each(|item| bytes(items_number, &partial(item), &mut raw));
+            metadata(metadata_number, text, (*LIST_META)?, to)?;
+            let items = json_scan::value_start(text, 0, "items").unwrap_or(text.len());
+            json_scan::elements(text, items)
+                .try_for_each(|item| nested(items_number, to, |to| metadata(1, &text[item], (*OBJECT_META)?, to)))
         }
-        _ => return None,
+        _ => None,
     }
-    Some([head(api_version, kind, raw.len()), raw].concat())
+}
+
+fn metadata(field: u32, object: &[u8], ty: &'static Type, to: &mut Vec<u8>) -> Option<()> {
+    let text = json_scan::member(object, 0, "metadata").map_or(&b"{}"[..], |found| &object[found]);
+    nested(field, to, |to| transcode(text, ty, to))
 }

@@ -2,6 +2,11 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
+use crate::schema::Extreme;
+
+/// Parts of the text of a pod.
+const WORDS: [&str; 13] =
+    ["{", "}", "[", "]", ",", "\"", "\\", "é", "1", "null", "\"spec\":", "\"volumes\":", "\"name\":"];
 
 /// A length-delimited field.
 fn part(number: u8, content: &[u8]) -> Vec<u8> {
@@ -151,6 +156,65 @@ fn what_is_no_object_is_refused() {
     assert_eq!(cut["metadata"]["name"], "a\u{fffd}\u{fffd}");
 }
 
+/// Each field of each kind, in the forms of text that other programs write.
+#[test]
+fn every_kind_comes_back_from_its_protobuf_form() {
+    let mut compared = 0;
+    for ty in schema::types().iter().filter(|ty| ty.is_kind && ty.group() != "apiextensions.k8s.io") {
+        for extreme in [Extreme::Largest, Extreme::Smallest] {
+            let sample = schema::sample(ty, extreme).to_string().replace("0001-01-01", "2026-02-03");
+            let mut wanted: Value = serde_json::from_str(&sample).unwrap();
+            let fields = wanted.as_object_mut().unwrap();
+            fields.retain(|name, _| !matches!(name.as_str(), "apiVersion" | "kind"));
+
+            let escaped = wanted.to_string().replace("\"odd\"", "\"\\u006fdd\"").replace("\"name\"", "\"n\\u0061me\"");
+            for text in [wanted.to_string(), format!(" {wanted:#}\n"), escaped] {
+                let encoded = encode::message_of_text(text.as_bytes(), ty).unwrap();
+                let mut decoded = Map::new();
+                message(&encoded, ty, &mut decoded, Scope { depth: MAX_DEPTH, layout: None }).unwrap();
+                assert_eq!(Value::Object(decoded), wanted, "{}", ty.name);
+                compared += 1;
+            }
+        }
+    }
+    assert!(compared > 600, "{compared}");
+}
+
+#[test]
+fn nulls_and_unknown_fields_are_left_out_and_other_types_become_zero() {
+    let pod = json!({
+        "apiVersion": "v1", "kind": "Pod", "other": {"spec": [1]}, "status": 1,
+        "metadata": {"name": 1, "labels": {"a": null}, "generation": "1", "finalizers": null},
+    });
+    let decoded = decode(&super::encode(&pod).unwrap()).unwrap();
+    let metadata = json!({"name": "", "labels": {"a": ""}, "generation": 0});
+    assert_eq!(decoded, json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "status": {}}));
+}
+
+#[test]
+fn lists_of_metadata_have_the_field_numbers_of_their_version() {
+    let item = |name: &[u8]| part(1, &part(1, name));
+    for (version, metadata, items) in [("meta.k8s.io/v1", 1, 2), ("meta.k8s.io/v1beta1", 2, 1)] {
+        let list = json!({
+            "apiVersion": version, "kind": "PartialObjectMetadataList", "metadata": {"resourceVersion": "7"},
+            "items": [{"metadata": {"name": "a"}}, {"metadata": {"name": "b"}}],
+        });
+        let raw = [part(metadata, &part(2, b"7")), part(items, &item(b"a")), part(items, &item(b"b"))].concat();
+        let head = encode::head(version, "PartialObjectMetadataList", raw.len());
+        assert_eq!(super::encode(&list), Some([head, raw].concat()));
+    }
+}
+
+#[test]
+fn text_that_is_cut_off_or_nested_without_end_has_no_protobuf_form() {
+    let pod = r#"{"apiVersion":"v1","kind":"Pod","spec":{"containers":[{"name":"é\n"}],"priority":1}}"#.as_bytes();
+    assert!(encode_text(pod).is_some());
+    assert!((0..pod.len()).all(|end| encode_text(&pod[..end]).is_none()));
+
+    let deep = format!("{}{{}}{}", r#"{"not":"#.repeat(100_000), "}".repeat(100_000));
+    assert_eq!(encode::message_of_text(deep.as_bytes(), alternative::schema_type().unwrap()), None);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
@@ -158,5 +222,10 @@ proptest! {
     fn garbage_never_panics(raw in prop::collection::vec(any::<u8>(), 0..80)) {
         let _ = decode(&body("v1", "Pod", &raw));
         let _ = decode(&raw);
+    }
+
+    #[test]
+    fn garbage_text_never_panics(words in prop::collection::vec(prop::sample::select(&WORDS[..]), 0..30)) {
+        let _ = encode_text(format!(r#"{{"apiVersion":"v1","kind":"Pod",{}"#, words.concat()).as_bytes());
     }
 }

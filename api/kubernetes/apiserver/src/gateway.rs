@@ -26,6 +26,7 @@ use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases
 use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
 use crate::server::body::BodyBudget;
+use crate::server::discovery::DiscoveryCache;
 use crate::server::inflight::InflightLimits;
 use crate::server::metrics::Metrics;
 use crate::server::offload::Offload;
@@ -127,6 +128,7 @@ impl Gateway {
             aggregator: Aggregator::default(),
             fast_paths,
             interceptor,
+            discovery: DiscoveryCache::default(),
             openapi: OpenApiCache::default(),
             audit,
             metrics: Metrics::default(),

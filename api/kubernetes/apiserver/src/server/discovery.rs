@@ -1,89 +1,182 @@
 //! What is served, for clients to find out: groups, versions, resources, and their schemas.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use kelson_schema::features::{self, Feature};
 use kelson_schema::resources::{self, BuiltinResource};
 use kelson_schema::versions;
 use kelson_wire::kube::{Body, full};
+use parking_lot::{Mutex, MutexGuard};
+use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use super::presentation::KeptGzip;
 use crate::Config;
 use crate::aggregator::{self, AggregatedApi, ServedGroup, ServedVersion};
 use crate::registry::{Catalog, GroupVersion, ObjectType, Resource, Served};
 use crate::request::negotiation::{self, Offer};
 use crate::request::route::Route;
-use crate::status::json as respond;
-use crate::status::{ApiResult, StatusError};
+use crate::status::{ApiResult, StatusError, response_with};
 
-/// Answers a path that is about the API itself.
-///
-/// # Errors
-/// 404 for a group or version that is not served.
-pub fn answer(
+/// The documents that were asked for since the last change of what is served. There are at most a few for each group
+/// and version, since an error is not kept.
+#[derive(Default)]
+pub struct DiscoveryCache(Mutex<Documents>);
+
+#[derive(Default)]
+struct Documents {
+    /// What the documents describe. Both are replaced, and never changed.
+    catalog: Weak<Catalog>,
+    apis: Arc<Vec<Arc<AggregatedApi>>>,
+    /// By path, and by the version of aggregated discovery.
+    by_path: FxHashMap<(String, Option<&'static str>), Arc<Document>>,
+}
+
+struct Document {
+    text: Bytes,
+    etag: Option<HeaderValue>,
+    gzip: KeptGzip,
+}
+
+impl DiscoveryCache {
+    /// Answers a path that is about the API itself.
+    ///
+    /// # Errors
+    /// 404 for a group or version that is not served.
+    pub fn answer(
+        &self,
+        config: &Config,
+        catalog: &Arc<Catalog>,
+        apis: &Arc<Vec<Arc<AggregatedApi>>>,
+        route: Route,
+        headers: &HeaderMap,
+    ) -> ApiResult<Response<Body>> {
+        let aggregated = aggregated(headers).filter(|_| matches!(route, Route::CoreVersions | Route::Groups));
+        if aggregated.is_none() && !matches!(route, Route::Root) {
+            negotiation::accept(headers, Offer::PLAIN)?;
+        }
+        let key = (path_of(&route).ok_or_else(StatusError::no_such_path)?, aggregated);
+
+        let known = self.documents_of(catalog, apis).by_path.get(&key).cloned();
+        let document = match known {
+            Some(document) => document,
+            None => {
+                let text = text_of(config, catalog, apis, route, aggregated)?;
+                let etag = aggregated.and_then(|_| etag_of(&text));
+                let document = Arc::new(Document { text: text.into(), etag, gzip: KeptGzip::default() });
+                self.documents_of(catalog, apis).by_path.insert(key, document.clone());
+                document
+            }
+        };
+        Ok(document.response(aggregated, headers))
+    }
+
+    /// Locks the documents, and forgets them if they describe something else.
+    fn documents_of(&self, catalog: &Arc<Catalog>, apis: &Arc<Vec<Arc<AggregatedApi>>>) -> MutexGuard<'_, Documents> {
+        let mut documents = self.0.lock();
+        if documents.catalog.as_ptr() != Arc::as_ptr(catalog) || !Arc::ptr_eq(&documents.apis, apis) {
+            *documents = Documents { catalog: Arc::downgrade(catalog), apis: apis.clone(), ..Documents::default() };
+        }
+        documents
+    }
+}
+
+impl Document {
+    /// `aggregated`: the version of aggregated discovery, of which a client that has this text gets 304.
+    fn response(&self, aggregated: Option<&str>, request: &HeaderMap) -> Response<Body> {
+        let media_type = match aggregated {
+            None => "application/json",
+            Some("v2") => "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList",
+            Some(_) => "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList",
+        };
+        let is_known = self.etag.is_some() && request.get(header::IF_NONE_MATCH) == self.etag.as_ref();
+        let mut response = match is_known {
+            true => response_with(StatusCode::NOT_MODIFIED, media_type, full("")),
+            false => response_with(StatusCode::OK, media_type, full(self.text.clone())),
+        };
+
+        response.extensions_mut().insert(self.gzip.clone());
+        if let Some(etag) = &self.etag {
+            let headers = response.headers_mut();
+            headers.insert(header::ETAG, etag.clone());
+            headers.insert(header::VARY, HeaderValue::from_static("Accept"));
+            headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public"));
+        }
+        response
+    }
+}
+
+fn etag_of(text: &str) -> Option<HeaderValue> {
+    HeaderValue::try_from(format!("\"{}\"", hex::encode_upper(Sha256::digest(text)))).ok()
+}
+
+/// One spelling of each path of discovery.
+fn path_of(route: &Route) -> Option<String> {
+    match route {
+        Route::Root => Some("/".into()),
+        Route::CoreVersions => Some("/api".into()),
+        Route::Groups => Some("/apis".into()),
+        Route::Group(group) => Some(format!("/apis/{group}")),
+        Route::GroupVersion(group, version) => Some(format!("/apis/{group}/{version}")),
+        _ => None,
+    }
+}
+
+fn text_of(
     config: &Config,
     catalog: &Catalog,
     apis: &[Arc<AggregatedApi>],
     route: Route,
-    parts: &http::request::Parts,
-) -> ApiResult<Response<Body>> {
-    let aggregated = aggregated(&parts.headers).filter(|_| matches!(route, Route::CoreVersions | Route::Groups));
-    if aggregated.is_none() && !matches!(route, Route::Root) {
-        negotiation::accept(&parts.headers, Offer::PLAIN)?;
-    }
-    match route {
-        Route::CoreVersions => Ok(match aggregated {
-            Some(version) => with_etag(aggregate(&[core(catalog)], version), version, &parts.headers),
-            None => respond(json!({
-                "kind": "APIVersions",
-                "versions": ["v1"],
-                "serverAddressByClientCIDRs": [
-                    {"clientCIDR": "0.0.0.0/0", "serverAddress": config.advertise.to_string()},
-                ],
-            })),
+    aggregated: Option<&str>,
+) -> ApiResult<String> {
+    let document = match (route, aggregated) {
+        (Route::CoreVersions, Some(version)) => return Ok(aggregate(&[core(catalog)], version)),
+        (Route::CoreVersions, None) => json!({
+            "kind": "APIVersions",
+            "versions": ["v1"],
+            "serverAddressByClientCIDRs": [{"clientCIDR": "0.0.0.0/0", "serverAddress": config.advertise.to_string()}],
         }),
-        Route::Groups => Ok(match aggregated {
-            Some(version) => with_etag(aggregate(&aggregator::groups(catalog, apis), version), version, &parts.headers),
-            None => {
-                let groups: Vec<_> = aggregator::groups(catalog, apis).iter().map(group_entry).collect();
-                respond(json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}))
-            }
-        }),
-        Route::Group(name) => {
+        (Route::Groups, Some(version)) => return Ok(aggregate(&aggregator::groups(catalog, apis), version)),
+        (Route::Groups, None) => {
+            let groups: Vec<_> = aggregator::groups(catalog, apis).iter().map(group_entry).collect();
+            json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
+        }
+        (Route::Group(name), _) => {
             let group = aggregator::groups(catalog, apis).into_iter().find(|group| group.name == name);
             let mut body = group_entry(&group.ok_or_else(StatusError::no_such_path)?);
             body["kind"] = json!("APIGroup");
             body["apiVersion"] = json!("v1");
-            Ok(respond(body))
+            body
         }
-        Route::GroupVersion(group, version) => {
+        (Route::GroupVersion(group, version), _) => {
             let found = catalog.group(&group).find(|entry| entry.version == version);
-            let Some(entry) = found else { return Err(StatusError::no_such_path()) };
-            let group_version = if group.is_empty() { version } else { format!("{group}/{version}") };
-            let mut resources: Vec<Value> = entry.visible().flat_map(|served| entries_with_hash(served)).collect();
-            if group.is_empty() {
-                resources.push(json!({
-                    "name": "bindings", "singularName": "binding", "namespaced": true, "kind": "Binding", "verbs": ["create"],
-                }));
-            }
-            // A custom resource has its status before its scale.
-            if entry.is_builtin() {
-                kelson_common::sort::by_key(&mut resources, |resource| resource["name"].as_str().map(String::from));
-            }
-            Ok(respond(json!({
-                "kind": "APIResourceList",
-                "apiVersion": "v1",
-                "groupVersion": group_version,
-                "resources": resources,
-            })))
+            resource_list(found.ok_or_else(StatusError::no_such_path)?)
         }
-        Route::Root => Ok(respond(json!({"paths": paths(&aggregator::groups(catalog, apis))}))),
-        _ => Err(StatusError::no_such_path()),
+        (Route::Root, _) => json!({"paths": paths(&aggregator::groups(catalog, apis))}),
+        _ => return Err(StatusError::no_such_path()),
+    };
+    Ok(document.to_string())
+}
+
+fn resource_list(entry: &GroupVersion) -> Value {
+    let GroupVersion { group, version, .. } = entry;
+    let group_version = if group.is_empty() { version.clone() } else { format!("{group}/{version}") };
+    let mut resources: Vec<Value> = entry.visible().flat_map(|served| entries_with_hash(served)).collect();
+    if group.is_empty() {
+        resources.push(json!({
+            "name": "bindings", "singularName": "binding", "namespaced": true, "kind": "Binding", "verbs": ["create"],
+        }));
     }
+    // A custom resource has its status before its scale.
+    if entry.is_builtin() {
+        kelson_common::sort::by_key(&mut resources, |resource| resource["name"].as_str().map(String::from));
+    }
+    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": resources})
 }
 
 fn core(catalog: &Catalog) -> ServedGroup<'_> {
@@ -182,27 +275,6 @@ fn aggregate(groups: &[ServedGroup<'_>], version: &str) -> String {
     let items: Vec<String> = groups.iter().map(item).collect();
     let head = format!("\"kind\":\"APIGroupDiscoveryList\",\"apiVersion\":\"apidiscovery.k8s.io/{version}\"");
     format!("{{{head},\"metadata\":{{}},\"items\":[{}]}}", items.join(","))
-}
-
-/// The response with aggregated discovery; 304 for a client that has this text.
-fn with_etag(text: String, version: &str, request: &HeaderMap) -> Response<Body> {
-    let etag = HeaderValue::try_from(format!("\"{}\"", hex::encode_upper(Sha256::digest(&text)))).ok();
-    let is_known = etag.is_some() && request.get(header::IF_NONE_MATCH) == etag.as_ref();
-    let mut response = Response::new(full(if is_known { String::new() } else { text }));
-    if is_known {
-        *response.status_mut() = StatusCode::NOT_MODIFIED;
-    }
-    let headers = response.headers_mut();
-    headers.extend(etag.map(|etag| (header::ETAG, etag)));
-    headers.insert(header::VARY, HeaderValue::from_static("Accept"));
-    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("public"));
-    let media = if version == "v2" {
-        "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"
-    } else {
-        "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"
-    };
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media));
-    response
 }
 
 /// The only resource of the core group without objects of its own.

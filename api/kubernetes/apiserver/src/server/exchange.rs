@@ -17,7 +17,7 @@ use super::body::RequestBody;
 use super::delivery::Delivery;
 use super::metrics::{Outcome, RequestLabels};
 use super::presentation::{self, Presentation};
-use super::{ServerState, diagnosis, discovery, fairness, health, offload, recovery};
+use super::{ServerState, diagnosis, fairness, health, offload, recovery};
 use crate::aggregator::{self, ForwardedRequest};
 use crate::audit::AuditTrail;
 use crate::auth::impersonation::{self, Impersonated};
@@ -337,8 +337,9 @@ impl Exchange<'_> {
                 gateway.offload.run(true, pin!(document)).await
             }
             other => {
+                let apis = gateway.aggregator.apis();
                 let document =
-                    discovery::answer(&gateway.cluster.config, catalog, &gateway.aggregator.apis(), other, parts)?;
+                    gateway.discovery.answer(&gateway.cluster.config, catalog, &apis, other, &parts.headers)?;
                 Ok(presentation::encoded(&parts.headers, document).await)
             }
         }

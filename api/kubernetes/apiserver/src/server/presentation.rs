@@ -1,6 +1,7 @@
 //! The last steps of a response to a client: the encoding of statuses and discovery, indentation, and gzip.
 
 use std::io::Write;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use flate2::Compression;
@@ -22,6 +23,10 @@ use crate::{Feature, FeatureGates};
 const GZIP_THRESHOLD: u64 = 128 << 10;
 /// Bytes that are indented or compressed in one step: about a millisecond of work.
 const STEP: usize = 128 << 10;
+
+/// An extension of responses that all have the same body. It keeps the compressed form of the first for the others.
+#[derive(Clone, Default)]
+pub struct KeptGzip(Arc<OnceLock<Bytes>>);
 
 /// What a client wants done to a response.
 #[derive(Clone, Copy, Debug, Default)]
@@ -63,7 +68,9 @@ impl Presentation {
         }
         let (mut parts, mut body) = response.into_parts();
         let is_large = body.size_hint().exact().is_none_or(|length| length > GZIP_THRESHOLD);
+        let mut kept = parts.extensions.remove::<KeptGzip>();
         if self.is_pretty && negotiation::content_type(&parts.headers) == "application/json" {
+            kept = None;
             parts.headers.remove(header::CONTENT_LENGTH);
             body = filtered(body, Indenter::default());
         }
@@ -71,7 +78,10 @@ impl Presentation {
             parts.headers.remove(header::CONTENT_LENGTH);
             parts.headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             parts.headers.append(header::VARY, HeaderValue::from_static("Accept-Encoding"));
-            body = filtered(body, GzEncoder::new(Vec::new(), Compression::fast()));
+            body = match kept.as_ref().and_then(|kept| kept.0.get()) {
+                Some(compressed) => full(compressed.clone()),
+                None => filtered(body, Gzip::new(kept)),
+            };
         }
         Response::from_parts(parts, body)
     }
@@ -88,6 +98,7 @@ pub async fn encoded(request: &HeaderMap, response: Response<Body>) -> Response<
     let (mut parts, body) = response.into_parts();
     let text = body.collect().await.map(|collected| collected.to_bytes()).unwrap_or_default();
     let (body, encoding) = encoding.of_json(text);
+    parts.extensions.remove::<KeptGzip>();
     parts.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(encoding.media_type()));
     Response::from_parts(parts, full(body))
 }
@@ -120,14 +131,34 @@ fn filtered(body: Body, filter: impl BodyFilter) -> Body {
     StreamBody::new(pieces).boxed_unsync()
 }
 
-impl BodyFilter for GzEncoder<Vec<u8>> {
+struct Gzip {
+    encoder: GzEncoder<Vec<u8>>,
+    /// Where to keep the result, and its pieces so far.
+    kept: Option<(KeptGzip, Vec<u8>)>,
+}
+
+impl Gzip {
+    fn new(kept: Option<KeptGzip>) -> Gzip {
+        Gzip { encoder: GzEncoder::new(Vec::new(), Compression::fast()), kept: kept.map(|kept| (kept, Vec::new())) }
+    }
+}
+
+impl BodyFilter for Gzip {
     fn write(&mut self, piece: &[u8]) -> std::io::Result<Vec<u8>> {
-        self.write_all(piece)?;
-        Ok(std::mem::take(self.get_mut()))
+        self.encoder.write_all(piece)?;
+        let compressed = std::mem::take(self.encoder.get_mut());
+        if let Some((_, pieces)) = &mut self.kept {
+            pieces.extend_from_slice(&compressed);
+        }
+        Ok(compressed)
     }
 
     fn finish(self) -> std::io::Result<Vec<u8>> {
-        GzEncoder::finish(self)
+        let last = self.encoder.finish()?;
+        if let Some((kept, pieces)) = self.kept {
+            kept.0.get_or_init(|| [&pieces[..], &last].concat().into());
+        }
+        Ok(last)
     }
 }
 
@@ -189,6 +220,25 @@ impl BodyFilter for Indenter {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_kept_compressed_form_serves_only_clients_that_want_the_same_text() {
+        let text = serde_json::json!((0..100_000).collect::<Vec<_>>());
+        let kept = KeptGzip::default();
+        let read = async |is_pretty: bool| {
+            let mut response = crate::status::json(text.clone());
+            response.extensions_mut().insert(kept.clone());
+            let response = Presentation { is_document: true, is_pretty, accepts_gzip: true }.apply(response, false);
+            let is_reused = response.body().size_hint().exact().is_some();
+            let body = response.into_body().collect().await.unwrap().to_bytes();
+            (std::io::read_to_string(flate2::read::GzDecoder::new(&body[..])).unwrap(), is_reused)
+        };
+
+        assert!(read(true).await == (format!("{text:#}"), false));
+        assert!(read(false).await == (text.to_string(), false));
+        assert!(read(false).await == (text.to_string(), true));
+        assert!(read(true).await == (format!("{text:#}"), false));
+    }
 
     #[test]
     fn indentation_does_not_depend_on_the_pieces() {

@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::body::BodyBudget;
 use super::delivery::ResponseBudgets;
+use super::discovery::DiscoveryCache;
 use super::inflight::InflightLimits;
 use super::metrics::Metrics;
 use super::offload::Offload;
@@ -32,6 +33,7 @@ pub(crate) struct ServerState {
     pub fast_paths: FastPaths,
     /// Only test clusters have one.
     pub interceptor: Option<Arc<dyn Interceptor>>,
+    pub discovery: DiscoveryCache,
     pub openapi: OpenApiCache,
     pub audit: Option<Arc<AuditRecorder>>,
     pub metrics: Metrics,

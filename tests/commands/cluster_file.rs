@@ -84,6 +84,7 @@ fn gates_flags_names_and_any_patch_version_hold_through_a_restart_and_an_upgrade
     succeeds(&mut user.kelson("cluster export-logs e2e-1.33 logs"));
     let exported = |name: &str| std::fs::read_to_string(user.path("logs").join(name)).expect(name);
     assert_eq!(exported("nodes.jsonl").lines().count(), 2);
+    assert!(exported("nodes.jsonl").lines().all(|line| line.contains(r#""kind":"Node""#)));
     assert!(exported("audit.log").contains("/api/v1/namespaces/default/pods"));
     let pods = exported("pods.jsonl");
     assert!(pods.contains("coredns") && !pods.contains("kube-proxy"), "only the DaemonSet controller is off");

@@ -13,10 +13,11 @@ use kelson_common::file::unless_absent;
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadataList;
 use kelson_vm::RealNodes;
+use kelson_wire::kube::Gvr;
 use tokio::time::timeout;
 
 /// The resources that say why a pod does not run.
-const RESOURCES: [&str; 3] = ["nodes", "pods", "events"];
+const RESOURCES: [Gvr; 3] = [Gvr::NODES, Gvr::PODS, Gvr::EVENTS];
 /// Objects that are read at a time.
 const PAGE: &str = "500";
 /// Longest wait for one response of the API server or of containerd.
@@ -79,14 +80,19 @@ fn copy_folder(source: &Path, target: &Path, is_chosen: fn(&str) -> bool) -> Res
 /// Writes a file for each of the [`RESOURCES`], with one object in each line.
 async fn export_objects(clusters: &Clusters<'_>, name: &str, target: &Path) -> Result<()> {
     let client = clusters.access(name).await?.client();
-    for resource in RESOURCES {
-        let mut file = BufWriter::new(File::create(target.join(format!("{resource}.jsonl")))?);
-        let path = format!("/api/v1/{resource}");
+    for gvr in RESOURCES {
+        let mut file = BufWriter::new(File::create(target.join(format!("{}.jsonl", gvr.resource)))?);
+        let path = gvr.path("", "", "");
         let mut next = Some(String::new());
         while let Some(token) = next {
             let listed = timeout(TIMEOUT, client.get_path(&path, &[("limit", PAGE), ("continue", &token)])).await;
-            let page: PartialObjectMetadataList = listed.context("the API server does not answer")??;
-            page.items().iter().try_for_each(|object| writeln!(file, "{}", object.json()))?;
+            let mut page: PartialObjectMetadataList = listed.context("the API server does not answer")??;
+            for object in page.items_mut().iter_mut() {
+                // Items of lists lack their type.
+                object.set_api_version(gvr.api_version());
+                object.set_kind(gvr.kind);
+                writeln!(file, "{}", object.json())?;
+            }
             next = Some(page.metadata().r#continue().to_owned()).filter(|token| !token.is_empty());
         }
         file.flush()?;

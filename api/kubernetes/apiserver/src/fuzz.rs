@@ -33,7 +33,7 @@ const KINDS: [(&str, &str); 8] = [
 ];
 
 /// Checks objects in protobuf. The first byte selects the kind, the rest is the object's message. An object that
-/// decodes must be the same after another round trip. The rest is also read as the JSON text of a flat object.
+/// decodes must be the same after another round trip. The rest is also read as JSON text.
 pub fn object(data: &[u8]) {
     let Some((&kind, message)) = data.split_first() else { return };
     for ty in [schema::kind("", "v1", "Event"), schema::kind("coordination.k8s.io", "v1", "Lease")] {
@@ -42,6 +42,11 @@ pub fn object(data: &[u8]) {
         }
     }
     let (version, kind) = KINDS[usize::from(kind) % KINDS.len()];
+    let ty = schema::kind(version.split_once('/').map_or("", |(group, _)| group), "v1", kind).expect("it is built in");
+    let from_text = encode::message_of_text(message, ty);
+    if let Ok(parsed) = serde_json::from_slice::<Value>(message) {
+        assert!(from_text.is_some(), "{parsed} has a protobuf form");
+    }
     let body = [encode::head(version, kind, message.len()).as_slice(), message].concat();
     // The allocation of node ports has a reader of its own.
     let _ = protobuf::RangeAllocation::decode(&body);

@@ -45,6 +45,7 @@ pub struct Condition {
 
 #[json_object]
 pub struct AnyList {
+    api_version: String,
     kind: String,
     metadata: ListMeta,
     items: List<AnyObject>,

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kelson_wire::store::Object;
 
 use super::packed::{Dictionaries, Packed};
+use super::signature::Signature;
 use crate::json_scan;
 use crate::protobuf;
 use crate::registry::{Field, Resource};
@@ -83,6 +84,8 @@ pub struct Entry {
     managed_fields: Span,
     /// Raw values, in the order of [`Resource::fields`]; empty where absent.
     fields: Box<[Span]>,
+    /// The labels, and the selectable fields that differ from their defaults.
+    pub signature: Signature,
     /// Where namespace and name start in the key; equal for cluster-scoped objects.
     namespace_at: u16,
     name_at: u16,
@@ -120,7 +123,9 @@ impl Entry {
         let ([metadata, version, labels, managed], fields) = found.split_first_chunk()?;
         let spliced = json_scan::splice_at(kind.head(), &value, (metadata, version), object.mod_revision, TAIL)?;
         let fields = resource.fields.iter().zip(fields);
-        let fields = fields.map(|(field, found)| span(&spliced.moved(&or_fallback(&value, field, found)))).collect();
+        let fields: Box<[Span]> =
+            fields.map(|(field, found)| span(&spliced.moved(&or_fallback(&value, field, found)))).collect();
+        let signature = signature_of(resource, &value[labels.clone()], &fields, &spliced.text);
         let index = resource.fields.iter().position(|field| field.indexed).map_or(0, |position| position as u8 + 1);
         let managed = spliced.moved(managed);
         let before_managed = spliced.text.get(..managed.start).and_then(|text| text.strip_suffix(MANAGED_FIELDS_KEY));
@@ -135,6 +140,7 @@ impl Entry {
             labels: span(&spliced.moved(labels)),
             managed_fields,
             fields,
+            signature,
             namespace_at: u16::try_from(namespace_at).ok()?,
             name_at: u16::try_from(name_at).ok()?,
             index,
@@ -230,7 +236,7 @@ impl Entry {
 
     /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
     pub fn protobuf(&self, ty: &'static Type) -> Cow<'_, [u8]> {
-        let encode = || protobuf::encode::message(&self.parse().unwrap_or_default(), ty);
+        let encode = || protobuf::encode::message_of_text(&self.object_bytes(), ty).unwrap_or_default();
         match self.line {
             Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => Cow::Owned(encode()),
             _ => Cow::Borrowed(self.protobuf.get_or_init(|| encode().into())),
@@ -333,6 +339,17 @@ fn or_fallback(text: &[u8], field: &Field, found: &Range<usize>) -> Range<usize>
     }
     let keys: Vec<&str> = field.fallback.iter().map(String::as_str).collect();
     json_scan::path(text, &keys).unwrap_or_default()
+}
+
+/// `labels` is JSON text, and `fields` are spans of `line`.
+fn signature_of(resource: &Resource, labels: &[u8], fields: &[Span], line: &[u8]) -> Signature {
+    let labels = json_scan::members(labels, 0)
+        .filter_map(|(key, value)| Some(Signature::of_label(key, &json_scan::unquoted(&labels[value])?)));
+    let fields = resource.fields.iter().zip(fields).enumerate().filter_map(|(number, (field, span))| {
+        let value = field.value(&line[range(*span)]);
+        (value != field.default).then(|| Signature::of_field(number, &value))
+    });
+    labels.chain(fields).fold(Signature::default(), Signature::union)
 }
 
 fn decimal_length(number: i64) -> usize {

@@ -19,6 +19,7 @@ mod packed;
 mod packing;
 mod reflector;
 mod ring;
+mod signature;
 mod turns;
 mod watcher;
 
@@ -43,6 +44,7 @@ use packed::Dictionaries;
 pub use reflector::run;
 pub use ring::Event;
 use ring::Ring;
+pub use signature::{RequiredTerms, Signature};
 pub use watcher::{PullResult, Start, Watcher};
 
 use crate::registry::Resource;
@@ -143,6 +145,16 @@ pub struct Snapshot {
     pub remaining: usize,
     /// Keys in the range whose value cannot be decoded. `entries` may have an older state of them.
     pub undecodable: Vec<Bytes>,
+}
+
+/// Which objects of a range a snapshot has.
+#[derive(Clone, Copy)]
+pub enum Selection<'a> {
+    /// The first `limit` objects (0: all). `left` is the number of objects in the range, where it is known. Without it
+    /// they are counted one by one, which would make the cost of a list in pages quadratic.
+    Page { limit: usize, left: Option<usize> },
+    /// All objects that may have the terms.
+    Candidates(&'a RequiredTerms),
 }
 
 /// What a change leaves under its key.
@@ -272,7 +284,7 @@ impl Cache {
 
     /// Objects whose key starts with `prefix`, from `start` on, at most `limit` (0: all).
     pub fn snapshot(&self, prefix: &[u8], start: &[u8], limit: usize) -> Snapshot {
-        self.page(prefix, start, limit, None)
+        self.select(prefix, start, Selection::Page { limit, left: None })
     }
 
     /// The objects of a scope whose key starts with `prefix`. The cost does not depend on those outside.
@@ -282,15 +294,20 @@ impl Cache {
         Snapshot { revision: state.revision, entries: state.in_scope(scope, prefix), remaining: 0, undecodable }
     }
 
-    /// [`Cache::snapshot`]. `left`: number of objects from `start` on, where it is known. Without it they are counted
-    /// one by one, which would make the cost of a list in pages quadratic.
-    fn page(&self, prefix: &[u8], start: &[u8], limit: usize, left: Option<usize>) -> Snapshot {
+    /// Objects whose key starts with `prefix`, from `start` on.
+    pub fn select(&self, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Snapshot {
         let state = self.state.read();
         let from = if start.is_empty() { prefix } else { start };
-        let left = left.or_else(|| (start.is_empty() && *prefix == self.prefix).then(|| state.objects.len()));
         let mut range = state.objects.range(prefix, from);
-        let entries: Vec<_> =
-            if limit == 0 { range.by_ref().cloned().collect() } else { range.by_ref().take(limit).cloned().collect() };
+        let (entries, left): (Vec<_>, _) = match selection {
+            Selection::Page { limit: 0, .. } => (range.by_ref().cloned().collect(), None),
+            Selection::Page { limit, left } => (range.by_ref().take(limit).cloned().collect(), left),
+            Selection::Candidates(terms) => {
+                (range.by_ref().filter(|entry| terms.admit(entry.signature)).cloned().collect(), None)
+            }
+        };
+
+        let left = left.or_else(|| (start.is_empty() && *prefix == self.prefix).then(|| state.objects.len()));
         let remaining = match (range.next(), left) {
             (None, _) => 0,
             (Some(_), Some(left)) => left.saturating_sub(entries.len()).max(1),
@@ -302,16 +319,8 @@ impl Cache {
         Snapshot { revision: state.revision, entries, remaining, undecodable }
     }
 
-    /// [`Cache::snapshot`] as of `revision`, if nothing has changed since. `left`: number of objects from `start` on,
-    /// where it is known.
-    pub fn snapshot_at(
-        &self,
-        revision: i64,
-        prefix: &[u8],
-        start: &[u8],
-        limit: usize,
-        left: Option<usize>,
-    ) -> Option<Snapshot> {
+    /// [`Cache::select`] as of `revision`, if nothing has changed since.
+    pub fn select_at(&self, revision: i64, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Option<Snapshot> {
         let unchanged = |cache: &Cache| {
             let state = cache.state.read();
             state.revision >= revision && state.oldest <= revision && state.ring.newest() <= revision
@@ -319,7 +328,7 @@ impl Cache {
         if !unchanged(self) {
             return None;
         }
-        let snapshot = self.page(prefix, start, limit, left);
+        let snapshot = self.select(prefix, start, selection);
         // A change may have come between the two locks.
         unchanged(self).then_some(Snapshot { revision, ..snapshot })
     }

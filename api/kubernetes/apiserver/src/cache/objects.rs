@@ -36,6 +36,12 @@ fn widen(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
 
+/// The first key behind all that start with `prefix`; `None` if there is none.
+fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    Some([&prefix[..last], &[prefix[last] + 1]].concat())
+}
+
 impl Objects {
     pub fn len(&self) -> usize {
         self.by_hash.len()
@@ -84,11 +90,14 @@ impl Objects {
         self.slots[slot as usize].take()
     }
 
-    /// The objects whose key starts with `prefix`, from the key `from` on.
-    pub fn range<'a>(&'a self, prefix: &'a [u8], from: &[u8]) -> impl Iterator<Item = &'a Arc<Entry>> + use<'a> {
-        let keys = self.by_order.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
-        let keys = keys.take_while(move |(key, _)| key.starts_with(prefix));
-        keys.filter_map(|(_, slot)| self.slots[*slot as usize].as_ref())
+    /// The objects whose key starts with `prefix`, from the key `from` on. There are none if `from` lacks the prefix.
+    pub fn range<'a>(&'a self, prefix: &[u8], from: &[u8]) -> impl Iterator<Item = &'a Arc<Entry>> + use<'a> {
+        // With both bounds the walk reads no key.
+        let end = prefix_end(prefix);
+        let is_inside = from.starts_with(prefix);
+        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let keys = is_inside.then(|| self.by_order.range::<[u8], _>((Bound::Included(from), end)));
+        keys.into_iter().flatten().filter_map(|(_, slot)| self.slots[*slot as usize].as_ref())
     }
 
     fn hash(&self, key: &[u8]) -> u32 {

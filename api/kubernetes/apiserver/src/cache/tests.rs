@@ -246,10 +246,10 @@ fn a_repeated_change_is_no_event() {
 fn a_snapshot_of_the_past_is_given_only_while_it_is_the_present() {
     let cache = cache();
     cache.apply(vec![put("x", "a", "", 2, 2), Change::Progress { revision: 7 }]);
-    assert!(cache.snapshot_at(1, b"/registry/pods/", b"", 0, None).is_none());
-    let snapshot = cache.snapshot_at(4, b"/registry/pods/", b"", 0, None).unwrap();
+    assert!(cache.select_at(1, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).is_none());
+    let snapshot = cache.select_at(4, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).unwrap();
     assert_eq!((snapshot.revision, snapshot.entries.len()), (4, 1));
-    assert!(cache.snapshot_at(8, b"/registry/pods/", b"", 0, None).is_none());
+    assert!(cache.select_at(8, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).is_none());
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn pages_know_how_many_objects_are_left() {
     assert_eq!((first.entries.len(), first.remaining), (4, 6));
     let page = |start: &str, left| {
         let start = format!("/registry/pods/a/{start}");
-        cache.snapshot_at(11, b"/registry/pods/", start.as_bytes(), 4, left).unwrap().remaining
+        cache.select_at(11, b"/registry/pods/", start.as_bytes(), Selection::Page { limit: 4, left }).unwrap().remaining
     };
     assert_eq!((page("p4", None), page("p4", Some(6))), (2, 2));
     assert_eq!(

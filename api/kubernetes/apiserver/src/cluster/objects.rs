@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::ClusterState;
 use crate::key_order::sorted;
 use crate::object::{check_depth, metadata_text};
-use crate::registry::{ConversionError, Resource, Served, Storage, strategy};
+use crate::registry::{ConversionError, Resource, Served, Storage, strategy, with_api_version};
 use crate::status::{ApiResult, StatusError};
 use crate::{json_scan, nesting, protobuf, text_edit};
 
@@ -183,11 +183,8 @@ impl ClusterState {
         let has_data = || resource.is("", "secrets") || resource.is("", "configmaps");
         let beta_version = self.beta_storage_version(resource);
         let encode = || {
-            let mut object: Value = serde_json::from_slice(json).ok()?;
-            if let Some(version) = beta_version {
-                object["apiVersion"] = version.into();
-            }
-            let encoded = Bytes::from(protobuf::encode(&object)?);
+            let in_beta = beta_version.and_then(|version| with_api_version(json, version));
+            let encoded = Bytes::from(protobuf::encode_text(in_beta.as_deref().unwrap_or(json))?);
             (protobuf::stored_json(&encoded).ok()? == json).then_some(encoded)
         };
         let is_compact = (self.config.data_as_protobuf || json.len() > MAX_DATA_JSON) && has_data();

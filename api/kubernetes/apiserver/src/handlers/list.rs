@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 
 use super::continue_token::Continue;
 use super::encode::{Rows, append_metadata, encoded};
-use crate::cache::{Entry, Scope, Snapshot};
+use crate::cache::{Entry, Scope, Selection, Snapshot};
+use crate::json_scan;
 use crate::protobuf::encode;
 use crate::registry::{ObjectType, Resource, Served};
 use crate::request::ApiRequest;
@@ -73,7 +74,10 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
         format!(r#"{{"kind":"{kind}","apiVersion":"{version}","metadata":{metadata},"items":["#).into_bytes()
     };
     let (head, form) = match request.accept.form {
-        Form::Object => (head(&resource.list_kind, &resource.api_version()), ItemForm::Object),
+        Form::Object => {
+            let form = if resource.codec.is_some() { ItemForm::Object } else { ItemForm::WithoutType };
+            (head(&resource.list_kind, &resource.api_version()), form)
+        }
         Form::MetadataList(version) => (head("PartialObjectMetadataList", version), ItemForm::Metadata(version)),
         Form::Metadata(_) => {
             return Err(StatusError::not_acceptable(format!(
@@ -114,15 +118,22 @@ fn protobuf_list(
 ) -> ApiResult<Response<Body>> {
     let list_type = schema::kind(&resource.group, &resource.version, &resource.list_kind)
         .ok_or_else(|| StatusError::internal(format!("no schema for {}", resource.list_kind)))?;
-    let mut items = encode::message(&json!({ "metadata": metadata }), list_type);
-    // An object in protobuf takes about half of its JSON text.
-    items.reserve(entries.iter().map(|entry| entry.size() / 2).sum());
+    let head = |length: usize| encode::head(&resource.api_version(), &resource.list_kind, length);
+
+    // The head has the length of the items, and is written into the room before them. An object in protobuf takes up
+    // to three quarters of its JSON text.
+    let room = head(usize::MAX).len();
+    let mut body = Vec::with_capacity(room + entries.iter().map(|entry| entry.size() * 3 / 4).sum::<usize>());
+    body.resize(room, 0);
+    body.extend(encode::message(&json!({ "metadata": metadata }), list_type));
     for entry in entries {
-        encode::bytes(ITEMS, &entry.protobuf(ty), &mut items);
+        encode::bytes(ITEMS, &entry.protobuf(ty), &mut body);
     }
-    let mut body = encode::head(&resource.api_version(), &resource.list_kind, items.len());
-    body.append(&mut items);
-    Ok(response_with(StatusCode::OK, PROTOBUF, full(body)))
+
+    let head = head(body.len() - room);
+    let start = room - head.len();
+    body[start..room].copy_from_slice(&head);
+    Ok(response_with(StatusCode::OK, PROTOBUF, full(Bytes::from(body).slice(start..))))
 }
 
 /// The objects that a list (or a deletion of a collection) is about.
@@ -189,8 +200,16 @@ struct Listing<'a> {
     limit: usize,
 }
 
-impl Listing<'_> {
-    /// Objects to read; 0 for all, which a selector needs.
+impl<'a> Listing<'a> {
+    /// What to take from the cache. `left`: number of objects in the range, where it is known.
+    fn selection(&self, left: Option<usize>) -> Selection<'a> {
+        if self.selector.is_empty() {
+            return Selection::Page { limit: self.limit, left };
+        }
+        Selection::Candidates(self.selector.terms())
+    }
+
+    /// Objects to read from the store; 0 for all, which a selector needs.
     fn fetched(&self) -> usize {
         if self.selector.is_empty() { self.limit } else { 0 }
     }
@@ -203,7 +222,7 @@ fn cached(listing: Listing<'_>, start: &[u8]) -> Snapshot {
         scope @ (Scope::Object(_) | Scope::Field(_)) if start.is_empty() => {
             request.cache().snapshot_of(&scope, prefix.as_bytes())
         }
-        _ => request.cache().snapshot(prefix.as_bytes(), start, listing.fetched()),
+        _ => request.cache().select(prefix.as_bytes(), start, listing.selection(None)),
     }
 }
 
@@ -229,7 +248,7 @@ async fn exact(listing: Listing<'_>, revision: i64, start: &[u8], left: Option<u
     if revision < request.cluster.stores.of(request.resource()).compacted.load(Ordering::Relaxed) {
         return from_store(listing, revision, start).await;
     }
-    match request.cache().snapshot_at(revision, prefix.as_bytes(), start, listing.fetched(), left) {
+    match request.cache().select_at(revision, prefix.as_bytes(), start, listing.selection(left)) {
         Some(snapshot) => Ok(snapshot),
         None => from_store(listing, revision, start).await,
     }
@@ -297,7 +316,10 @@ async fn cut(listing: Listing<'_>, snapshot: Snapshot) -> ApiResult<Page> {
 
 /// What a list has for each object.
 enum ItemForm {
+    /// A custom resource.
     Object,
+    /// A built-in object. As in Kubernetes, only its list has `apiVersion` and `kind`.
+    WithoutType,
     Metadata(&'static str),
     Row(Rows),
 }
@@ -315,7 +337,7 @@ struct Items {
 impl Items {
     /// The next piece, and whether more follow.
     fn chunk(&mut self) -> ApiResult<(Vec<u8>, bool)> {
-        let mut chunk = self.head.take().unwrap_or_default();
+        let mut chunk = self.head.take().unwrap_or_else(|| Vec::with_capacity(CHUNK + CHUNK / 8));
         for entry in self.entries.by_ref() {
             if !std::mem::take(&mut self.first) {
                 chunk.push(b',');
@@ -324,6 +346,7 @@ impl Items {
             let text = self.served.present(&stored)?;
             match &self.form {
                 ItemForm::Object => chunk.extend_from_slice(&text),
+                ItemForm::WithoutType => json_scan::append_without(&text, &["apiVersion", "kind"], &mut chunk),
                 ItemForm::Metadata(version) => append_metadata(&text, version, &mut chunk),
                 ItemForm::Row(rows) => rows.append(&text, &mut chunk)?,
             }

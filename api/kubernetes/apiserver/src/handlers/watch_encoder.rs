@@ -187,10 +187,8 @@ impl EventEncoder {
                 object
             }
             _ => {
-                let undecodable = || StatusError::undecodable(&entry.key);
-                let mut object = serde_json::from_slice(&entry.object_bytes()).map_err(|_| undecodable())?;
-                self.served.to_served(&mut object)?;
-                protobuf::encode(&object).ok_or_else(undecodable)?
+                let encoded = protobuf::encode_text(&self.served.present(&entry.object_bytes())?);
+                encoded.ok_or_else(|| StatusError::undecodable(&entry.key))?
             }
         };
         Ok(protobuf::encode::event(kind.name(), &object))

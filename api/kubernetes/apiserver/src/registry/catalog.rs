@@ -136,8 +136,12 @@ impl Served {
         if self.is_stored() || (is_custom && api_version_of(stored) == self.resource.api_version()) {
             return Ok(Cow::Borrowed(stored));
         }
+        let codec = self.resource.codec.as_ref();
+        if let Some(renamed) = codec.and_then(|codec| codec.rename_version(stored, &self.resource.api_version())) {
+            return Ok(Cow::Owned(renamed));
+        }
         let failed = |error: serde_json::Error| ConversionError(error.to_string());
-        if let Some((webhook, codec)) = self.webhook.as_ref().zip(self.resource.codec.as_ref()) {
+        if let Some((webhook, codec)) = self.webhook.as_ref().zip(codec) {
             let object = webhook.convert_text(stored, &self.resource.api_version()).map_err(ConversionError)?;
             let mut object = Value::clone(&object);
             codec.prune(&mut object);

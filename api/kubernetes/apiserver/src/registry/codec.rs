@@ -48,6 +48,12 @@ pub fn api_version_of(text: &[u8]) -> &str {
     json_scan::member(text, 0, "apiVersion").and_then(|range| json_scan::scalar(&text[range])).unwrap_or_default()
 }
 
+/// The text of an object with another `apiVersion`; `None` if it has none.
+pub fn with_api_version(text: &[u8], api_version: &str) -> Option<Vec<u8>> {
+    let old = json_scan::member(text, 0, "apiVersion")?;
+    Some([&text[..old.start], Value::from(api_version).to_string().as_bytes(), &text[old.end..]].concat())
+}
+
 impl Codec {
     pub fn new(storage_version: String, types: Vec<(String, Arc<CustomType>)>, converter: Option<Converter>) -> Codec {
         Codec { storage_version, types, converter, ..Codec::default() }
@@ -112,6 +118,12 @@ impl Codec {
         self.convert_unpruned(object, api_version)?;
         self.prune(object);
         Ok(())
+    }
+
+    /// [`Codec::convert`] for the text of an object. `None` unless only the name of its version changes.
+    pub fn rename_version(&self, text: &[u8], api_version: &str) -> Option<Vec<u8>> {
+        let is_unchanged = self.converter.is_none() && self.object_type(api_version)?.is_normal(text);
+        is_unchanged.then(|| with_api_version(text, api_version))?
     }
 
     /// [`Codec::convert`] to another version, for a result that is converted back: it keeps undeclared fields.

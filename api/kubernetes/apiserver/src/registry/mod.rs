@@ -11,7 +11,7 @@ pub mod strategy;
 
 pub use builtin::builtin;
 pub use catalog::{Catalog, ConversionError, GroupVersion, Served, builtin_resources};
-pub use codec::{Codec, Converter};
+pub use codec::{Codec, Converter, with_api_version};
 pub use enablement::RuntimeConfig;
 pub use kelson_schema::Subresource;
 pub use kelson_schema::strategy::Generation;

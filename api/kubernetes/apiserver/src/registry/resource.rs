@@ -1,5 +1,6 @@
 //! The description of a resource: its names, scope, storage and the rules that differ between kinds.
 
+use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use kelson_schema::strategy::{Generation, Strategy};
 use serde_json::Value;
 
 use super::codec::{Codec, api_version_of};
+use crate::json_scan;
 
 /// A field that field selectors can name.
 #[derive(Debug)]
@@ -28,6 +30,14 @@ pub struct Field {
 }
 
 impl Field {
+    /// The value that selectors compare. `raw` is its JSON text, empty where the field is absent.
+    pub fn value<'a>(&'a self, raw: &'a [u8]) -> Cow<'a, str> {
+        match raw {
+            b"" | b"null" | b"\"\"" => Cow::Borrowed(&self.default),
+            raw => json_scan::unquoted(raw).unwrap_or_else(|| String::from_utf8_lossy(raw)),
+        }
+    }
+
     /// A field whose name is its path.
     pub fn plain(path: &str) -> Field {
         let names = path.split('.').map(String::from).collect();

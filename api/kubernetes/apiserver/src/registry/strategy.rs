@@ -286,8 +286,9 @@ pub fn append_row(resource: &Resource, text: &[u8], to: &mut Vec<u8>) -> ApiResu
     let now = clock::now();
     let written = match &resource.object {
         ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, Include::None, to),
-        ObjectType::Custom(object) => serde_json::from_slice::<Value>(text)
-            .and_then(|value| table::write_cells(&object.columns.cells(&value, now), text, Include::None, to)),
+        ObjectType::Custom(object) => {
+            table::write_cells(&object.columns.cells_of_text(text, now), text, Include::None, to)
+        }
     };
     written.map_err(StatusError::internal)
 }

@@ -167,7 +167,7 @@ impl Encoding {
         let encoded = match self {
             Encoding::Json => None,
             Encoding::Yaml => parsed().and_then(|value| kelson_common::yaml::from_json(&value).ok()),
-            Encoding::Protobuf => parsed().and_then(|value| protobuf::encode(&value)),
+            Encoding::Protobuf => protobuf::encode_text(&text),
         };
         encoded.map_or((text, Encoding::Json), |encoded| (encoded.into(), self))
     }

@@ -1,14 +1,12 @@
 //! Label and field selectors: their text form, and matching against encoded objects.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::query::Query;
-use crate::cache::{Entry, Scope};
+use crate::cache::{Entry, RequiredTerms, Scope, Signature};
 use crate::json_scan;
-use crate::registry::{ObjectType, Resource, Served};
+use crate::registry::{Field, ObjectType, Resource, Served};
 use crate::status::{ApiResult, StatusError};
 
 /// Requirements at most in one selector: far beyond what is useful, so that matching stays cheap.
@@ -32,8 +30,8 @@ enum Target {
     Namespace,
     /// Position in [`Resource::fields`] of the stored version.
     Field(usize),
-    /// Path in the requested version, of which a webhook makes the objects.
-    Converted(Vec<String>),
+    /// Position in [`Resource::fields`] of the requested version, of which a webhook makes the objects.
+    Converted(usize),
 }
 
 /// A parsed pair of selectors.
@@ -42,6 +40,7 @@ pub struct Selector {
     labels: Vec<Label>,
     /// Target, value, whether it must be equal.
     fields: Vec<(Target, String, bool)>,
+    terms: RequiredTerms,
 }
 
 impl Selector {
@@ -68,7 +67,13 @@ impl Selector {
                 "a selector may have at most {MAX_REQUIREMENTS} requirements"
             )));
         }
-        Ok(Selector { labels, fields: parsed })
+        let terms = required_terms(&labels, &parsed, &served.storage.resource.fields);
+        Ok(Selector { labels, fields: parsed, terms })
+    }
+
+    /// What the signature of each matching object has.
+    pub fn terms(&self) -> &RequiredTerms {
+        &self.terms
     }
 
     /// Whether everything matches.
@@ -109,8 +114,7 @@ impl Selector {
             return Scope::Object(resource.key(namespace, name).into());
         }
         // The index has no value that is stored with an escape.
-        let is_plain = |value: &str| value.bytes().all(|byte| byte.is_ascii_graphic() && !br#""\<>&"#.contains(&byte));
-        match self.indexed(resource).filter(|(_, value)| is_plain(value)) {
+        match self.indexed(resource).filter(|(_, value)| json_scan::is_never_escaped(value)) {
             Some((_, value)) => Scope::Field(Bytes::copy_from_slice(value.as_bytes())),
             None if resource.namespaced && !namespace.is_empty() => Scope::Namespace(namespace.to_owned().into()),
             None => Scope::All,
@@ -128,29 +132,52 @@ impl Selector {
     /// # Errors
     /// The object has to be converted for the comparison, and the webhook fails.
     pub fn matches(&self, served: &Served, entry: &Entry) -> ApiResult<bool> {
+        if !self.terms.admit(entry.signature) {
+            return Ok(false);
+        }
         let stored = &served.storage.resource;
         let mut converted = None;
         for (target, wanted, equal) in &self.fields {
             let is = match target {
                 Target::Name => entry.name() == wanted,
                 Target::Namespace => entry.namespace() == wanted,
-                Target::Field(number) => field_value(&stored.fields[*number].default, &entry.field(*number)) == *wanted,
-                Target::Converted(path) => {
+                Target::Field(number) => stored.fields[*number].value(&entry.field(*number)) == *wanted,
+                Target::Converted(number) => {
                     if converted.is_none() {
                         converted = Some(served.present(&entry.object_bytes())?.into_owned());
                     }
                     let text = converted.as_deref().unwrap_or_default();
-                    let path: Vec<&str> = path.iter().map(String::as_str).collect();
+                    let field = &served.resource.fields[*number];
+                    let path: Vec<&str> = field.path.iter().map(String::as_str).collect();
                     let raw = json_scan::path(text, &path).map(|range| &text[range]).unwrap_or_default();
-                    field_value("", raw) == *wanted
+                    field.value(raw) == *wanted
                 }
             };
             if is != *equal {
                 return Ok(false);
             }
         }
-        Ok(self.labels.iter().all(|label| label.matches(&entry.labels())))
+        if self.labels.is_empty() {
+            return Ok(true);
+        }
+        let labels = entry.labels();
+        Ok(self.labels.iter().all(|label| label.matches(&labels)))
     }
+}
+
+/// The terms of the requirements that ask for certain values. A signature has no field with its default.
+fn required_terms(labels: &[Label], fields: &[(Target, String, bool)], stored: &[Field]) -> RequiredTerms {
+    let labels = labels.iter().filter_map(|label| match label {
+        Label::In(key, values) => Some(values.iter().map(|value| Signature::of_label(key.as_bytes(), value)).collect()),
+        _ => None,
+    });
+    let fields = fields.iter().filter_map(|requirement| match requirement {
+        (Target::Field(number), value, true) if *value != stored[*number].default => {
+            Some(vec![Signature::of_field(*number, value)])
+        }
+        _ => None,
+    });
+    RequiredTerms(labels.chain(fields).collect())
 }
 
 /// Whether a text is a label selector.
@@ -188,10 +215,11 @@ pub fn is_label_requirement(key: &str, operator: &str, values: &[&str]) -> bool 
 fn field(served: &Served, name: &str) -> Option<Target> {
     // The old names that kube-apiserver still understands.
     let name = if served.resource.plural == "pods" && name == "spec.host" { "spec.nodeName" } else { name };
-    let path = &served.resource.fields.iter().find(|field| !name.is_empty() && field.name == name)?.path;
+    let number = served.resource.fields.iter().position(|field| !name.is_empty() && field.name == name)?;
     if served.needs_webhook() {
-        return Some(Target::Converted(path.clone()));
+        return Some(Target::Converted(number));
     }
+    let path = &served.resource.fields[number].path;
     served.storage.resource.fields.iter().position(|field| field.path == *path).map(Target::Field)
 }
 
@@ -203,23 +231,10 @@ fn unknown_field(resource: &Resource, name: &str) -> StatusError {
     StatusError::bad_request(format!("field label not supported: {name}"))
 }
 
-/// A field's value as a selector compares it; `raw` is JSON text, empty where the field is absent.
-fn field_value<'a>(default: &'a str, raw: &'a [u8]) -> Cow<'a, str> {
-    match raw {
-        b"" | b"null" | b"\"\"" => Cow::Borrowed(default),
-        raw => unquoted(raw).unwrap_or_else(|| String::from_utf8_lossy(raw)),
-    }
-}
-
-/// The text of a JSON scalar, without quotes and escapes.
-fn unquoted(raw: &[u8]) -> Option<Cow<'_, str>> {
-    json_scan::scalar(raw).map(Cow::Borrowed).or_else(|| serde_json::from_slice::<String>(raw).ok().map(Cow::Owned))
-}
-
 impl Label {
     /// `labels` is the JSON text of the label object, empty where there is none.
     fn matches(&self, labels: &[u8]) -> bool {
-        let value = |key: &str| unquoted(&labels[json_scan::member(labels, 0, key)?]);
+        let value = |key: &str| json_scan::unquoted(&labels[json_scan::member(labels, 0, key)?]);
         let number = |key: &str| value(key).and_then(|text| text.parse::<i64>().ok());
         match self {
             Label::In(key, values) => value(key).is_some_and(|value| values.iter().any(|one| *one == value)),
@@ -373,6 +388,10 @@ fn check_value(value: &str) -> Result<(), String> {
 mod tests {
     use std::sync::Arc;
 
+    use rand::rngs::SmallRng;
+    use rand::seq::IndexedRandom;
+    use rand::{Rng, SeedableRng};
+
     use super::*;
     use crate::registry::{self, Storage};
 
@@ -450,6 +469,42 @@ mod tests {
             let refused = parse(bad, "");
             assert_eq!(refused.expect_err(bad).code(), 400, "{bad}");
         }
+    }
+
+    #[test]
+    fn signatures_rule_out_no_object_that_matches() {
+        const LABELS: [&str; 8] = ["", "a=x", "a=", "a in (x,y)", "a!=x", "b=x,a=y", "!a", "b in (,y)"];
+        const FIELDS: [&str; 7] = [
+            "",
+            "spec.nodeName=x",
+            "spec.nodeName=",
+            "spec.nodeName!=x",
+            "spec.hostNetwork=false",
+            "spec.hostNetwork=true",
+            "status.phase=y,spec.nodeName=x",
+        ];
+        const VALUES: [&str; 7] = [r#""x""#, r#""y""#, r#""\u0078""#, r#""""#, "null", "true", "false"];
+        let pods = pods();
+        let mut random = SmallRng::seed_from_u64(1);
+        let mut matching = 0;
+        let mut ruled_out = 0;
+        for _ in 0..2_000 {
+            let mut members = |names: &[&str]| {
+                let member = |name| Some(format!("\"{name}\":{}", VALUES.get(random.random_range(0..9))?));
+                names.iter().filter_map(member).collect::<Vec<_>>().join(",")
+            };
+            let [labels, spec, status] = [&["a", "b"][..], &["hostNetwork", "nodeName"], &["phase"]].map(&mut members);
+            let text = format!(r#"{{"metadata":{{"labels":{{{labels}}}}},"spec":{{{spec}}},"status":{{{status}}}}}"#);
+            let entry = pod(&text);
+            let selector = parse(LABELS.choose(&mut random).unwrap(), FIELDS.choose(&mut random).unwrap()).unwrap();
+
+            let plain = Selector { terms: RequiredTerms::default(), ..selector.clone() };
+            let is_match = plain.matches(&pods, &entry).unwrap();
+            assert_eq!(selector.matches(&pods, &entry.deleted(9)).unwrap(), is_match, "{selector:?} {text}");
+            matching += usize::from(is_match);
+            ruled_out += usize::from(!selector.terms().admit(entry.signature));
+        }
+        assert!(matching > 100 && ruled_out > 1_000, "{matching} {ruled_out}");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod life_cycle;
 mod storage;
+mod views;
 
 use super::*;
 

@@ -15,7 +15,7 @@ async fn servers_on_one_store_have_their_own_objects_and_gates() {
     for (cluster, kept) in [(&first, json!("h")), (&second, Value::Null)] {
         let made = cluster.post(pods, json!({"metadata": {"name": "p"}, "spec": spec})).await.ok();
         assert_eq!(made["spec"]["hostnameOverride"], kept);
-        assert_eq!(cluster.get(pods).await.ok()["items"], json!([made]));
+        assert_eq!(cluster.get(pods).await.ok()["items"], json!([list_item(&made)]));
     }
     assert!(first.store.get("/other/keys/pods/default/p".into()).await.unwrap().object.is_some());
     second.delete(&format!("{pods}/p"), json!({})).await.ok();

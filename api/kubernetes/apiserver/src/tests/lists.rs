@@ -146,6 +146,21 @@ async fn lists_come_as_metadata_tables_and_yaml() {
 }
 
 #[tokio::test]
+async fn only_the_list_of_a_built_in_kind_names_the_kind() {
+    let cluster = Cluster::new().await;
+    let mut wanted = cluster.post(MAPS, config_map("m")).await.ok();
+    let with_objects = format!("{MAPS}?includeObject=Object");
+    let table = cluster.get_as(&with_objects, "application/json;as=Table;g=meta.k8s.io;v=v1").await.ok();
+    assert_eq!(table["rows"][0]["object"], wanted);
+
+    wanted.as_object_mut().unwrap().retain(|name, _| name != "apiVersion" && name != "kind");
+    assert_eq!(cluster.get(MAPS).await.ok()["items"], json!([wanted]));
+    let yaml = cluster.get_as(MAPS, "application/yaml").await.text;
+    assert_eq!(kelson_common::yaml::to_json(&yaml).unwrap().value["items"], json!([wanted]));
+    assert_eq!(cluster.delete(MAPS, json!({})).await.ok()["items"], json!([wanted]));
+}
+
+#[tokio::test]
 async fn a_long_list_arrives_whole() {
     let cluster = Cluster::new().await;
     for number in 0..40 {

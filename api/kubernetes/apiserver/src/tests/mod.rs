@@ -238,6 +238,13 @@ impl Events {
     }
 }
 
+/// An object of a built-in kind as a list has it.
+fn list_item(object: &Value) -> Value {
+    let mut fields = object.as_object().unwrap().clone();
+    fields.retain(|name, _| name != "apiVersion" && name != "kind");
+    fields.into()
+}
+
 fn config_map(name: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"a": "1"}})
 }

@@ -155,8 +155,17 @@ impl Objects {
         if document.kind() == "KubeSchedulerConfiguration" {
             return Err("give a KubeSchedulerConfiguration to --profile".into());
         }
-        if document.kind().ends_with("List") {
-            return document.items().iter().try_for_each(|item| self.add(item.json().clone()));
+        if let Some(item_kind) = document.kind().strip_suffix("List") {
+            for item in document.items() {
+                let mut item = Document::from(item.json().clone());
+                // The items of a typed list may leave their type out.
+                if item.json().is_object() && item.kind().is_empty() && item.api_version().is_empty() {
+                    item.set_api_version(document.api_version());
+                    item.set_kind(item_kind);
+                }
+                self.add(item.into())?;
+            }
+            return Ok(());
         }
 
         let group = document.api_version().rsplit_once('/').map_or("", |(group, _)| group);

@@ -118,7 +118,7 @@ fn read(document: &str, before: usize, found: &mut Vec<Manifest>) -> Result<(), 
     let list = AnyList::of(&value);
     let objects = if list.kind().ends_with("List") && list.items().json().is_array() {
         let numbered = list.items().iter().enumerate().take(MAX_OBJECTS + 1);
-        numbered.map(|(at, item)| (format!("items[{at}]"), item.clone())).collect()
+        numbered.map(|(at, item)| (format!("items[{at}]"), with_type(list, item))).collect()
     } else if value.is_null() {
         Vec::new()
     } else {
@@ -138,6 +138,17 @@ fn read(document: &str, before: usize, found: &mut Vec<Manifest>) -> Result<(), 
         found.push(manifest);
     }
     Ok(())
+}
+
+/// Copies an item. Those of a typed list, such as a PodList, may leave their type out.
+fn with_type(list: &AnyList, item: &AnyObject) -> AnyObject {
+    let mut item = item.clone();
+    let kind = list.kind().strip_suffix("List").unwrap_or_default();
+    if !kind.is_empty() && item.json().is_object() && item.kind().is_empty() && item.api_version().is_empty() {
+        item.set_api_version(list.api_version());
+        item.set_kind(kind);
+    }
+    item
 }
 
 fn shift(node: &mut YamlNode, lines: usize) {
@@ -164,6 +175,12 @@ mod tests {
         let object = parse(&format!("{HEAD}data: {{a: yes, b: 0644, c: 'on'}}")).unwrap().object;
         assert_eq!(object.json()["data"], json!({"a": true, "b": 420, "c": "on"}));
         assert_eq!(parse(&print(object.json())).unwrap().object, object);
+    }
+
+    #[test]
+    fn items_of_a_typed_list_get_its_type() {
+        let all = parse_all("apiVersion: v1\nkind: PodList\nitems:\n- metadata: {name: a}\n").unwrap();
+        assert_eq!((all[0].object.api_version(), all[0].object.kind()), ("v1", "Pod"));
     }
 
     #[test]

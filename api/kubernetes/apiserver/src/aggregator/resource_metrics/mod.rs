@@ -101,8 +101,10 @@ pub(super) async fn answer(
     let samples = metrics.current(cluster).await;
     if !wanted.name.is_empty() {
         let entry = served.storage.entry(wanted.namespace, wanted.name);
-        let item = entry.and_then(|entry| item(&wanted, &samples, &entry));
-        return item.map(respond).ok_or_else(|| not_found(&wanted));
+        let mut item = entry.and_then(|entry| item(&wanted, &samples, &entry)).ok_or_else(|| not_found(&wanted))?;
+        item["kind"] = kind.into();
+        item["apiVersion"] = format!("{}/{}", API.0, API.1).into();
+        return Ok(respond(item));
     }
     let selector = Selector::of(wanted.served, &info.query)?;
     let mut items = Vec::new();
@@ -127,17 +129,14 @@ fn not_found(wanted: &Wanted<'_>) -> StatusError {
     StatusError::new(http::StatusCode::NOT_FOUND, "NotFound", message)
 }
 
-/// The metrics of one object. `None` if its kubelet reports none.
+/// The metrics of one object, as an item of a list. `None` if its kubelet reports none.
 fn item(wanted: &Wanted<'_>, samples: &Samples, entry: &Entry) -> Option<Value> {
     let labels: Value = serde_json::from_slice(&entry.labels()).unwrap_or_default();
     let mut metadata = json!({"name": entry.name(), "creationTimestamp": timestamp::format(samples.at)});
     if labels.is_object() {
         metadata["labels"] = labels;
     }
-    let mut item = json!({
-        "kind": wanted.kind, "apiVersion": format!("{}/{}", API.0, API.1),
-        "timestamp": timestamp::format(samples.at), "window": "10s",
-    });
+    let mut item = json!({"timestamp": timestamp::format(samples.at), "window": "10s"});
     if wanted.kind == "NodeMetrics" {
         item["usage"] = usage(*samples.nodes.get(entry.name())?);
     } else {

@@ -34,7 +34,9 @@ async fn each_stored_form_is_listed_watched_changed_and_deleted() {
         }
         assert!(collection.contains(&format!("/{}/", read["apiVersion"].as_str().unwrap())), "{read}");
         assert_eq!(events.next().await.unwrap()["object"], read);
-        assert_eq!(cluster.get(&selected).await.ok()["items"], json!([read]));
+        let is_custom = collection.starts_with("/apis/a.test/");
+        let item = if is_custom { read.clone() } else { list_item(&read) };
+        assert_eq!(cluster.get(&selected).await.ok()["items"], json!([item]));
         let unchanged = cluster.put(&path, read.clone()).await.ok();
         assert_eq!(unchanged != read, outdated, "{unchanged} {read}");
         if outdated {

@@ -20,7 +20,7 @@ async fn secrets_and_config_maps_can_be_stored_as_protobuf() {
         assert_eq!(cluster.put(&named, created.clone()).await.ok(), created);
         let labelled = cluster.merge(&named, json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
         assert!(is_compact().await, "{plural}");
-        assert_eq!(cluster.get(&format!("{path}?labelSelector=a")).await.ok()["items"], json!([labelled]));
+        assert_eq!(cluster.get(&format!("{path}?labelSelector=a")).await.ok()["items"], json!([list_item(&labelled)]));
         cluster.delete(&named, json!({})).await.ok();
         assert!(is_compact().await, "{plural}");
         assert_eq!(
@@ -55,7 +55,8 @@ async fn an_event_that_is_stored_in_the_other_group_is_converted() {
     let listed = cluster.get(path).await.ok()["items"][0].take();
     let read = cluster.get(&format!("{path}/a")).await.ok();
     let changed = cluster.merge(&format!("{path}/a"), json!({"count": 2})).await.ok();
-    for core in [listed, read, changed] {
+    assert_eq!(listed, list_item(&read));
+    for core in [read, changed] {
         assert_eq!((&core["apiVersion"], &core["message"]), (&json!("v1"), &json!("text")), "{core}");
     }
 }

@@ -6,6 +6,13 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use tempfile::TempDir;
+
+/// Creates a directory for the data of servers in `folder`, which the flag `--dir` names.
+pub(crate) fn data_directory(folder: &Path) -> Result<TempDir> {
+    let data = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(folder);
+    data.with_context(|| format!("a directory in {}; see --dir", folder.display()))
+}
 
 /// Creates a link of this name to a program: kelson goes by the name under which it is started.
 pub(crate) fn link(folder: &Path, name: &str, program: &Path) -> Result<PathBuf> {

@@ -59,8 +59,7 @@ enum Format {
 impl ClusterBench {
     /// A folder on the disk that is to be measured.
     fn folder(&self) -> Result<tempfile::TempDir> {
-        let parent = self.dir.clone().unwrap_or_else(std::env::temp_dir);
-        Ok(tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(parent)?)
+        crate::child::data_directory(&self.dir.clone().unwrap_or_else(std::env::temp_dir))
     }
 }
 

@@ -1,10 +1,11 @@
 //! What a benchmark found, as a table for people and JSON for programs.
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::Table;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::report::chart::{self, Chart};
+use crate::report::table::ruled;
 
 /// The pace that the scheduler is to keep, in pods per second.
 const AIM: f64 = 10_000.0;
@@ -87,14 +88,9 @@ fn mib(bytes: u64) -> String {
 }
 
 fn table<const N: usize>(size: &str, rows: [(&str, String); N]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
-    table.set_header(["kelson bench cluster", size]);
+    let mut table = ruled(["kelson bench cluster", size], 1);
     for (what, figure) in rows {
         table.add_row([what.to_string(), figure]);
-    }
-    if let Some(figures) = table.column_mut(1) {
-        figures.set_cell_alignment(CellAlignment::Right);
     }
     table
 }

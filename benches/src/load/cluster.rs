@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use kelson_wire::kube::Kubeconfig;
 use tempfile::TempDir;
 
@@ -60,8 +60,7 @@ impl Drop for Cluster {
 impl Cluster {
     /// Starts all processes. The nodes register afterwards.
     pub async fn start(control_plane: &ControlPlane, settings: &ClusterSettings<'_>) -> Result<Cluster> {
-        let folder = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(settings.folder);
-        let folder = folder.with_context(|| format!("a directory in {}; see --dir", settings.folder.display()))?;
+        let folder = child::data_directory(settings.folder)?;
         let is_dev = matches!(control_plane, ControlPlane::Dev(_));
         let port = free_port()?;
         let certificates = folder.path().join(if is_dev { "pki" } else { "certificates" });

@@ -16,13 +16,13 @@ use super::phases::{LoadTest, Phase};
 use super::report::{Latency, PhaseResult, ProcessResult, Sample, ServerLatency, SideResult};
 use super::server_latency::{CALL_LABELS, VerbBuckets};
 use crate::process::Usage;
+use crate::report::figures::mib;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Time between two lines of progress, where no bar can be drawn.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// Time without another Ready node after which the start has failed.
 const NODE_TIMEOUT: Duration = Duration::from_secs(120);
-const MIB: f64 = (1 << 20) as f64;
 
 /// What ends the run of one side early.
 pub struct RunLimits<'a> {
@@ -93,10 +93,10 @@ impl Sampler<'_> {
         }
         let mut sample = Sample { seconds: self.began.elapsed().as_secs_f64(), running_pods, ..Sample::default() };
         for ((process, (name, usage)), (_, first)) in self.processes.iter_mut().zip(now).zip(&self.first) {
-            let rss_mib = usage.rss_bytes as f64 / MIB;
+            let rss_mib = mib(usage.rss_bytes);
             process.cpu_seconds = usage.cpu_seconds - first.cpu_seconds;
             process.peak_rss_mib = process.peak_rss_mib.max(rss_mib);
-            process.written_mib = usage.written_bytes.saturating_sub(first.written_bytes) as f64 / MIB;
+            process.written_mib = mib(usage.written_bytes.saturating_sub(first.written_bytes));
             if name != NODES {
                 sample.cpu_seconds += process.cpu_seconds;
                 sample.rss_mib += rss_mib;

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::Table;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::cluster::NODES;
 use super::objectives::Objective;
 use super::phases::Phase;
+use crate::report::table;
 
 /// Name of the row with the sum of the control plane's processes.
 const TOTAL: &str = "control plane";
@@ -104,12 +105,10 @@ impl LoadReport {
     /// One row for each figure, and one column for each side. The last column of a comparison is the peer's figure
     /// divided by Kelson's.
     pub fn table(&self) -> Table {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_HORIZONTAL_ONLY).remove_style(comfy_table::TableComponent::HorizontalLines);
-        table.remove_style(comfy_table::TableComponent::MiddleIntersections);
         let title = format!("{} nodes, {} pods, {} per second", self.nodes, self.pods, self.pods_per_second);
         let names = self.sides.iter().map(|side| side.name.clone());
-        table.set_header([title].into_iter().chain(names).chain((self.sides.len() == 2).then(|| "ratio".into())));
+        let ratio = (self.sides.len() == 2).then(|| "ratio".into());
+        let mut table = table::compact([title].into_iter().chain(names).chain(ratio));
         let mut row = |name: String, digits: usize, figure: &dyn Fn(&SideResult) -> Option<f64>| {
             let figures: Vec<_> = self.sides.iter().map(figure).collect();
             let ratio = match figures[..] {
@@ -156,7 +155,6 @@ impl LoadReport {
             (false, _) => "no",
         });
         table.add_row(["all objectives kept"].into_iter().chain(verdicts));
-        table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table
     }
 }

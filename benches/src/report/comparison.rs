@@ -1,9 +1,10 @@
 //! The comparison, as a table for people and JSON for programs.
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::Table;
 use serde_json::{Map, Value, json};
 
 use crate::report::figures::{Figures, ratios};
+use crate::report::table;
 
 /// One workload, measured.
 pub struct Comparison {
@@ -48,7 +49,8 @@ pub const DETAILS: &[(&str, &str, usize)] = &[
 ];
 
 impl Comparison {
-    fn medians(&self) -> Vec<Figures> {
+    /// The medians of each side, ours first.
+    pub fn medians(&self) -> Vec<Figures> {
         self.sides.iter().map(|runs| Figures::median(runs)).collect()
     }
 
@@ -88,9 +90,8 @@ impl Report {
 
     /// For people: a row for each side, and below them how much better ours is.
     pub fn table(&self) -> Table {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
-        table.set_header(["workload", "side"].into_iter().chain(COLUMNS.iter().map(|(heading, ..)| *heading)));
+        let headings = COLUMNS.iter().map(|(heading, ..)| *heading);
+        let mut table = table::ruled(["workload", "side"].into_iter().chain(headings), 2);
         for comparison in &self.comparisons {
             for (at, median) in comparison.medians().iter().enumerate() {
                 let name = if at == 0 { comparison.name } else { "" };
@@ -109,18 +110,14 @@ impl Report {
                 table.add_row([String::new(), "better".to_owned()].into_iter().chain(cells));
             }
         }
-        table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         table
     }
 
     /// A row for each of [`DETAILS`] that all sides have; `None` if there is no such figure.
     pub fn details(&self) -> Option<Table> {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
         let sides = self.sides.iter().map(|(name, _)| name.as_str());
-        table.set_header(
-            ["workload", "figure"].into_iter().chain(sides).chain((self.sides.len() > 1).then_some("better")),
-        );
+        let better = (self.sides.len() > 1).then_some("better");
+        let mut table = table::ruled(["workload", "figure"].into_iter().chain(sides).chain(better), 2);
         for comparison in &self.comparisons {
             let medians = comparison.medians();
             for (title, name, digits) in DETAILS {
@@ -136,7 +133,6 @@ impl Report {
                 table.add_row(row);
             }
         }
-        table.column_iter_mut().skip(2).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
         (!table.is_empty()).then_some(table)
     }
 }

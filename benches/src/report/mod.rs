@@ -5,3 +5,4 @@ pub(crate) mod comparison;
 pub(crate) mod figures;
 pub(crate) mod plot;
 pub mod svg;
+pub(crate) mod table;

@@ -1,7 +1,10 @@
 //! What was measured, as a table and as JSON.
 
-use comfy_table::{CellAlignment, Table, presets};
+use comfy_table::Table;
 use serde::Serialize;
+
+use crate::report::figures::mib;
+use crate::report::table;
 
 /// One workload at one size.
 #[derive(Debug, Serialize)]
@@ -36,21 +39,8 @@ pub struct Report {
 impl Report {
     /// For people.
     pub fn table(&self) -> Table {
-        let mut table = Table::new();
-        table.load_preset(presets::UTF8_HORIZONTAL_ONLY);
-        table.set_header([
-            "workload",
-            "nodes",
-            "pods",
-            "threads",
-            "pods/s",
-            "us per pod",
-            "speedup",
-            "one pod p50",
-            "p99",
-            "max",
-            "peak RSS",
-        ]);
+        let header = ["workload", "nodes", "pods", "threads", "pods/s", "us per pod", "speedup"];
+        let mut table = table::ruled(header.into_iter().chain(["one pod p50", "p99", "max", "peak RSS"]), 1);
         for row in &self.rows {
             table.add_row([
                 row.workload.to_string(),
@@ -63,11 +53,8 @@ impl Report {
                 format!("{:.1} us", row.single_p50_us),
                 format!("{:.1} us", row.single_p99_us),
                 format!("{:.0} us", row.single_max_us),
-                format!("{:.0} MiB", row.peak_rss_bytes as f64 / f64::from(1 << 20)),
+                format!("{:.0} MiB", mib(row.peak_rss_bytes)),
             ]);
-        }
-        for figures in table.column_iter_mut().skip(1) {
-            figures.set_cell_alignment(CellAlignment::Right);
         }
         table
     }

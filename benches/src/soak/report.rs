@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 
 use super::client::MEMBERS;
 use super::trend::{DISK, LATENCY, MEMORY, MIN_ROUNDS, Trend};
 use crate::report::chart::{self, Chart};
+use crate::report::table;
 
 const LEGEND: [&str; MEMBERS + 1] = ["member 0", "member 1", "member 2", "clients"];
 
@@ -91,7 +91,7 @@ impl SoakReport {
     }
 
     pub fn text(&self) -> String {
-        let mut totals = table(&["checked", "number"]);
+        let mut totals = table::ruled(["checked", "number"], 1);
         for (title, number) in [
             ("kills", self.rounds.len() as u64),
             ("kills of the leader", self.rounds.iter().filter(|round| round.was_leader).count() as u64),
@@ -108,7 +108,7 @@ impl SoakReport {
         if self.trends.is_empty() {
             return format!("{totals}\n{verdict}; growth is not judged in fewer than {MIN_ROUNDS} rounds");
         }
-        let mut trends = table(&["median", "second quarter", "last quarter", "limit", ""]);
+        let mut trends = table::ruled(["median", "second quarter", "last quarter", "limit", ""], 1);
         for trend in &self.trends {
             let mut row = vec![trend.figure.clone()];
             row.extend([trend.second_quarter, trend.last_quarter, trend.limit].map(|value| format!("{value:.1}")));
@@ -141,13 +141,6 @@ impl SoakReport {
         let charts = Vec::from_iter(panels.into_iter().flatten());
         chart::grid(&format!("{}, {} writes/s", self.server, self.writes_per_second), &LEGEND, &charts, 1)
     }
-}
-
-fn table(header: &[&str]) -> Table {
-    let mut table = Table::new();
-    table.load_preset(presets::UTF8_HORIZONTAL_ONLY).set_header(header.to_vec());
-    table.column_iter_mut().skip(1).for_each(|column| column.set_cell_alignment(CellAlignment::Right));
-    table
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use tempfile::TempDir;
 
 use super::auth;
 use super::delay::DelayProxy;
+use crate::child::data_directory;
 use crate::data::ROOT;
 use crate::process::{Usage, anonymous_memory, usage};
 
@@ -410,15 +411,8 @@ impl Running {
 
     /// The last line that it logged.
     fn last_words(&self) -> String {
-        let data = self.data.as_ref();
-        let log = data.and_then(|data| std::fs::read(data.path().join("log")).ok()).unwrap_or_default();
-        String::from_utf8_lossy(&log).lines().last().unwrap_or("it said nothing").to_owned()
+        self.data.as_ref().map(|data| child::last_line(&data.path().join("log"))).unwrap_or_default()
     }
-}
-
-fn data_directory(folder: &Path) -> Result<TempDir> {
-    let data = tempfile::Builder::new().prefix("kelson-bench-").tempdir_in(folder);
-    data.with_context(|| format!("a directory in {}; see --dir", folder.display()))
 }
 
 fn name(at: usize) -> String {

@@ -1,6 +1,6 @@
 //! CPU time and resident memory of a process (`proc(5)`).
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// A reading of one process.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,23 +13,29 @@ pub struct Usage {
     pub written_bytes: u64,
 }
 
-/// Reads `/proc/<pid>`.
+/// Reads the CPU clock of a process and `/proc/<pid>`.
 ///
 /// # Errors
 /// If there is no such process.
 pub fn usage(pid: u32) -> Result<Usage> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).with_context(|| format!("process {pid}"))?;
-    // The second field is the name, in parentheses, and may hold spaces.
-    let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
-    let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).with_context(|| format!("process {pid}"))?;
     let io = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap_or_default();
-    // utime and stime are fields 14 and 15 of the whole line, 12 and 13 after the name; USER_HZ is 100 on Linux.
     Ok(Usage {
-        cpu_seconds: (ticks(11) + ticks(12)) / 100.0,
+        cpu_seconds: cpu_seconds(pid.try_into()?)?,
         rss_bytes: number_after(&status, "VmRSS:") * 1024,
         written_bytes: number_after(&io, "write_bytes:"),
     })
+}
+
+/// The clock counts nanoseconds, while `/proc/<pid>/stat` has steps of 10 ms.
+fn cpu_seconds(pid: libc::pid_t) -> Result<f64> {
+    let mut clock = 0;
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: each call writes only to the variable that it is given.
+    let is_read =
+        unsafe { libc::clock_getcpuclockid(pid, &mut clock) == 0 && libc::clock_gettime(clock, &mut time) == 0 };
+    ensure!(is_read, "process {pid} has no CPU clock");
+    Ok(time.tv_sec as f64 + time.tv_nsec as f64 / 1e9)
 }
 
 /// The resident set of a process without mapped files, in bytes.
@@ -55,7 +61,7 @@ mod tests {
     #[test]
     fn reads_its_own_process() {
         let usage = super::usage(std::process::id()).unwrap();
-        assert!(usage.rss_bytes > 1 << 20, "{usage:?}");
+        assert!(usage.rss_bytes > 1 << 20 && usage.cpu_seconds > 0.0, "{usage:?}");
         assert!(super::usage(u32::MAX).is_err());
     }
 }

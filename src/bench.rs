@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
-use kelson_benches::{api, cluster, load, sched, soak, store};
+use kelson_benches::{api, cluster, load, platform, sched, soak, store};
 use kelson_common::file::replace_private;
 use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_kube::pki::{Authority, kubeconfig};
@@ -22,6 +22,8 @@ pub enum BenchCommand {
     Cluster(cluster::ClusterBench),
     /// Run the load of Kubernetes' scalability test, on any cluster or beside Kubernetes: CPU, memory, latencies.
     Load(load::LoadBench),
+    /// Measure the API server under the load of a platform team: applies, policies, a webhook, hundreds of CRDs.
+    Platform(platform::PlatformBench),
     /// Measure the scheduler core on kube-scheduler's own workloads: pods per second, latency of one pod, memory.
     Sched(sched::SchedBench),
     /// Kill one of three members each minute for an hour, and check the data, memory, disk use and p99.
@@ -40,6 +42,7 @@ pub async fn run(command: BenchCommand) -> Result<()> {
             cluster::run(options, &node_prefix, |folder| Box::pin(start_api(folder))).await
         }
         BenchCommand::Load(options) => load::run(options, credentials, stop()?).await,
+        BenchCommand::Platform(options) => platform::run(options, credentials, manifests, stop()?).await,
         BenchCommand::Sched(options) => {
             kelson_allocator::keep_what_is_freed();
             tokio::task::block_in_place(|| sched::run(&options))
@@ -47,6 +50,11 @@ pub async fn run(command: BenchCommand) -> Result<()> {
         BenchCommand::Soak(options) => soak::run(options, stop()?).await,
         BenchCommand::Store(options) => store::run(options, kelson_etcd::lower_thread_priority, stop()?).await,
     }
+}
+
+fn manifests(path: &Path) -> Result<Vec<(PathBuf, serde_json::Value)>> {
+    let manifests = kelson_kubectl::manifest::read(path)?;
+    Ok(manifests.into_iter().map(|manifest| (manifest.file, manifest.object)).collect())
 }
 
 async fn start_api(folder: PathBuf) -> Result<cluster::InProcessApi> {

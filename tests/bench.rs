@@ -1,4 +1,4 @@
-//! `kelson bench store`, `soak` and `load` as commands: their reports match what happened.
+//! `kelson bench store`, `soak`, `load` and `platform` as commands: their reports match what happened.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -242,4 +242,64 @@ fn a_rollout_needs_the_folder_of_dir() {
     let missing = folder.path().join("missing").display().to_string();
     let (success, _, said) = benchmark(&["cluster", "--nodes=1", "--pods=1", "--idle=1", "--dir", &missing]);
     assert!(!success && said.contains(&missing), "{said}");
+}
+
+/// As `kubectl get crds -o yaml` saves it on Windows, with a conversion webhook that does not run.
+const SAVED_CRDS: &str = "\u{feff}apiVersion: v1\r
+kind: List\r
+items:\r
+- {apiVersion: v1, kind: Namespace, metadata: {name: other}}\r
+- apiVersion: apiextensions.k8s.io/v1\r
+  kind: CustomResourceDefinition\r
+  metadata: {name: widgets.example.com, resourceVersion: '7', uid: 6c1e1c5e-0000-4000-8000-000000000001}\r
+  spec:\r
+    group: example.com\r
+    scope: Namespaced\r
+    names: {kind: Widget, plural: widgets}\r
+    conversion: {strategy: Webhook}\r
+    versions:\r
+    - {name: v1alpha1, served: false, storage: false, schema: {openAPIV3Schema: {type: object}}}\r
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}\r
+  status: {storedVersions: [v1]}\r
+";
+
+#[test]
+fn the_load_of_a_platform_team_is_compared_step_by_step_with_saved_crds() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    std::fs::write(folder.path().join("saved.yaml"), SAVED_CRDS).expect("a file");
+    let crds = folder.path().display().to_string();
+    let (success, output, said) =
+        benchmark(&["platform", "--scale=0.002", "--crds", &crds, "--peer", KELSON, "-o=json"]);
+    assert!(success && said.contains("21/21 idle second"), "{said}");
+
+    let report: Value = serde_json::from_str(&output).expect("JSON");
+    let steps = report["comparisons"].as_array().expect("comparisons");
+    let step = |name: &Value| steps.iter().find(|step| step["workload"] == *name).expect("a step");
+    let operations = |name: &str| figure(&step(&name.into())["kelson"], "operations");
+    assert_eq!(report["sides"][1]["name"], "other kelson");
+    assert_eq!(["pod-webhook", "custom-new", "crd"].map(operations), [2.0, 6.0, 1.0]);
+    assert!(operations("custom-get") > 6.0, "a cheap step is repeated");
+
+    let weakest = step(&report["weakest"])["cpu_ratio"].as_f64().expect("a ratio");
+    for step in steps.iter().filter(|step| step["workload"] != "idle") {
+        assert!(figure(&step["peer"], "cpu_us") > 0.0 && figure(&step["peer"], "rss_mib") > 1.0, "{step}");
+        assert!(step["cpu_ratio"].as_f64() >= Some(weakest), "{step}");
+    }
+}
+
+#[test]
+fn crds_that_cannot_be_used_are_named_with_their_file_before_a_server_starts() {
+    for (text, cause) in [
+        ("a: [".to_owned(), "bad.yaml: the document from line 1 on"),
+        ("{apiVersion: v1, kind: Namespace}".to_owned(), "has no CustomResourceDefinition"),
+        (SAVED_CRDS.replace("k8s.io/v1", "k8s.io/v1beta1"), "bad.yaml: CRD \"widgets.example.com\": apiextensions"),
+        (SAVED_CRDS.replace("served: true", "served: false"), "no version is served"),
+        (format!("{SAVED_CRDS}---\n{}", SAVED_CRDS.trim_start_matches('\u{feff}')), "is also in"),
+    ] {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        std::fs::write(folder.path().join("bad.yaml"), text).expect("a file");
+        let crds = folder.path().display().to_string();
+        let (success, output, said) = benchmark(&["platform", "--scale=0.002", "--crds", &crds]);
+        assert!(!success && output.is_empty() && said.contains(cause) && !said.contains("kelson 1/1"), "{said}");
+    }
 }

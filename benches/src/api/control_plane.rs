@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use bytes::Bytes;
-use http::{Request, StatusCode};
-use http_body_util::BodyExt;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use tempfile::TempDir;
 
+use super::load::{self, Encoding};
 use crate::child::{self, link, spawn};
 use crate::free_port;
 use crate::process::{Usage, usage};
@@ -27,6 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub type IssueCredentials = fn(&Path, u16) -> Result<Kubeconfig>;
 
 /// An API server's program and the store that it gets.
+#[derive(Clone)]
 pub struct Side {
     pub name: &'static str,
     /// As it says itself.
@@ -39,16 +38,26 @@ impl Side {
     /// # Errors
     /// If the program cannot be run under the name of kube-apiserver.
     pub fn new(name: &'static str, program: &Path, store: &Path) -> Result<Side> {
-        let folder = tempfile::tempdir()?;
-        let link = link(folder.path(), "kube-apiserver", program)?;
-        let output = Command::new(&link).arg("--version").stdin(Stdio::null()).output();
-        let output = output.with_context(|| format!("running {} --version", program.display()))?;
-        let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+        let text = version_as("kube-apiserver", program)?;
         let Some(version) = text.strip_prefix("Kubernetes ") else {
             bail!("{} is no kube-apiserver: --version says {text:?}", program.display());
         };
         Ok(Side { name, version: version.into(), program: program.into(), store: store.into() })
     }
+
+    /// A kube-apiserver, or another build of kelson.
+    pub fn peer(program: &Path, store: &Path) -> Result<Side> {
+        let is_kelson = version_as("kelson", program)?.starts_with("kelson ");
+        Side::new(if is_kelson { "other kelson" } else { "kube-apiserver" }, program, store)
+    }
+}
+
+/// The output of `--version`, when the program is started under this name.
+fn version_as(name: &str, program: &Path) -> Result<String> {
+    let folder = tempfile::tempdir()?;
+    let output = Command::new(link(folder.path(), name, program)?).arg("--version").stdin(Stdio::null()).output();
+    let output = output.with_context(|| format!("running {} --version", program.display()))?;
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
 }
 
 /// Both processes. Killed, and their data removed, when dropped.
@@ -72,11 +81,11 @@ impl Drop for Programs {
 }
 
 impl Programs {
-    /// Starts both, and waits until the API server is healthy.
+    /// Starts both, and waits until the API server is healthy. It gets `flags` in addition to those of envtest.
     ///
     /// # Errors
     /// If one ends instead, or is not ready in time.
-    pub async fn start(side: &Side, credentials: IssueCredentials) -> Result<Programs> {
+    pub async fn start(side: &Side, credentials: IssueCredentials, flags: &[String]) -> Result<Programs> {
         let folder = tempfile::Builder::new().prefix("kelson-bench-").tempdir()?;
         let [client, peer, port] = [free_port()?, free_port()?, free_port()?];
         let store_url = format!("http://127.0.0.1:{client}");
@@ -86,7 +95,7 @@ impl Programs {
 
         let kubeconfig = credentials(&folder.path().join("certificates"), port)?;
         let mut api = child::api_server(folder.path(), &side.program, &store_url, port)?;
-        api.args(["--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/24"]);
+        api.args(["--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/24"]).args(flags);
         let began = Instant::now();
         let api = spawn(&mut api, folder.path(), "kube-apiserver.log")?;
         let mut programs = Programs { api, store, kubeconfig, ready: Duration::ZERO, folder };
@@ -97,7 +106,7 @@ impl Programs {
     async fn wait(&mut self, began: Instant) -> Result<()> {
         let client = self.client()?;
         loop {
-            if let Ok(StatusCode::OK) = status(&*client, "/healthz").await {
+            if load::get(&*client, "/healthz", Encoding::Json).await.is_ok() {
                 self.ready = began.elapsed();
                 return Ok(());
             }
@@ -114,6 +123,11 @@ impl Programs {
     /// A client with connections of its own.
     pub fn client(&self) -> Result<Arc<dyn Transport>> {
         Ok(Arc::new(Https::new(&self.kubeconfig).map_err(anyhow::Error::from_boxed)?))
+    }
+
+    /// The directory that [`IssueCredentials`] has filled.
+    pub fn certificates(&self) -> PathBuf {
+        self.folder.path().join("certificates")
     }
 
     /// CPU and memory of the API server.
@@ -143,13 +157,4 @@ impl Programs {
     fn last_log_line(&self) -> String {
         child::last_line(&self.folder.path().join("kube-apiserver.log"))
     }
-}
-
-/// The status of a GET.
-async fn status(client: &dyn Transport, path: &str) -> Result<StatusCode> {
-    let request = Request::get(path).body(Bytes::new())?;
-    let response = client.call(request).await.map_err(anyhow::Error::from_boxed)?;
-    let status = response.status();
-    response.into_body().collect().await.map_err(anyhow::Error::from_boxed)?;
-    Ok(status)
 }

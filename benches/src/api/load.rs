@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use hdrhistogram::Histogram;
 use http::{Method, Request, header};
 use http_body_util::BodyExt;
@@ -18,6 +19,8 @@ use kelson_wire::kube::{Body, Transport};
 pub enum Encoding {
     Json,
     Protobuf,
+    /// JSON of another kind than the stored one, by its media type.
+    View(&'static str),
 }
 
 impl Encoding {
@@ -25,6 +28,7 @@ impl Encoding {
         match self {
             Encoding::Json => "application/json",
             Encoding::Protobuf => "application/vnd.kubernetes.protobuf",
+            Encoding::View(media_type) => media_type,
         }
     }
 }
@@ -33,7 +37,7 @@ impl Encoding {
 ///
 /// # Errors
 /// If the answer is no success.
-pub async fn send(
+async fn send(
     client: &dyn Transport,
     method: Method,
     path: &str,
@@ -51,6 +55,18 @@ pub async fn send(
     anyhow::bail!("{path}: {status}: {}", String::from_utf8_lossy(&text))
 }
 
+/// Like [`send`], and reads the whole answer.
+pub async fn fetch(
+    client: &dyn Transport,
+    method: Method,
+    path: &str,
+    encoding: Encoding,
+    body: (&str, Bytes),
+) -> Result<Bytes> {
+    let answer = send(client, method, path, encoding, body).await?;
+    Ok(answer.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes())
+}
+
 /// Sends a GET and reads the answer, which is thrown away; returns its length in bytes.
 pub async fn get(client: &dyn Transport, path: &str, encoding: Encoding) -> Result<usize> {
     let mut body = send(client, Method::GET, path, encoding, ("", Bytes::new())).await?;
@@ -60,6 +76,14 @@ pub async fn get(client: &dyn Transport, path: &str, encoding: Encoding) -> Resu
     }
     ensure!(length > 0, "{path}: an empty answer");
     Ok(length)
+}
+
+/// So many clients share the operations with the numbers below `count`. The first error ends all.
+pub async fn share<F>(clients: usize, count: usize, operation: impl Fn(usize) -> F) -> Result<()>
+where
+    F: Future<Output = Result<()>>,
+{
+    stream::iter(0..count).map(operation).buffer_unordered(clients).try_collect().await
 }
 
 /// What a closed loop did.
@@ -164,8 +188,7 @@ pub async fn watch(
 
 /// The text of a JSON answer.
 pub async fn json(client: &dyn Transport, path: &str) -> Result<serde_json::Value> {
-    let body = send(client, Method::GET, path, Encoding::Json, ("", Bytes::new())).await?;
-    let bytes = body.collect().await.map_err(anyhow::Error::from_boxed)?.to_bytes();
+    let bytes = fetch(client, Method::GET, path, Encoding::Json, ("", Bytes::new())).await?;
     Ok(serde_json::from_slice(&bytes)?)
 }
 

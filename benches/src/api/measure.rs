@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use http::Method;
-use http_body_util::BodyExt;
 use kelson_objects::core::PodList;
 use kelson_wire::kube::Transport;
 use serde_json::json;
@@ -15,7 +14,7 @@ use serde_json::json;
 use super::control_plane::Programs;
 use super::load::{self, Encoding, Outcome, closed_loop};
 use crate::process::Usage;
-use crate::report::figures::Figures;
+use crate::report::figures::{Figures, mib};
 
 /// Name and meaning of each workload, in the order of [`all`].
 pub const WORKLOADS: [(&str, &str); 7] = [
@@ -90,7 +89,7 @@ fn start(programs: &Programs) -> Result<Figures> {
     let mut figures = Figures::default();
     figures.set("p50_ms", programs.ready.as_secs_f64() * 1e3);
     figures.set("cpu_us", usage.cpu_seconds * 1e6);
-    figures.set("rss_mib", usage.rss_bytes as f64 / f64::from(1 << 20));
+    figures.set("rss_mib", mib(usage.rss_bytes));
     Ok(figures)
 }
 
@@ -106,7 +105,7 @@ fn note(figures: &mut Figures, programs: &Programs, before: Usage, operations: u
     figures.set("operations", operations as f64);
     figures.set("throughput", operations as f64 / elapsed.as_secs_f64());
     figures.set("cpu_us", (after.cpu_seconds - before.cpu_seconds) * 1e6 / operations as f64);
-    figures.set("rss_mib", after.rss_bytes as f64 / f64::from(1 << 20));
+    figures.set("rss_mib", mib(after.rss_bytes));
     Ok(())
 }
 
@@ -116,19 +115,11 @@ fn name(number: u64) -> String {
 
 /// Creates the pods, each of the size that a Deployment's pods usually have.
 async fn fill(client: &dyn Transport, pods: u32) -> Result<()> {
-    let next = AtomicU64::new(0);
-    let create = |_| async {
-        loop {
-            let number = next.fetch_add(1, Ordering::Relaxed);
-            if number >= pods.into() {
-                return Ok::<_, anyhow::Error>(());
-            }
-            let body = Bytes::from(pod(number).to_string());
-            let answer = load::send(client, Method::POST, PODS, Encoding::Json, ("application/json", body)).await?;
-            answer.collect().await.map_err(anyhow::Error::from_boxed)?;
-        }
+    let create = |number: usize| async move {
+        let body = Bytes::from(pod(number as u64).to_string());
+        load::fetch(client, Method::POST, PODS, Encoding::Json, ("application/json", body)).await.map(drop)
     };
-    futures_util::future::try_join_all((0..CREATORS).map(create)).await.map(drop)
+    load::share(CREATORS, pods as usize, create).await
 }
 
 fn pod(number: u64) -> serde_json::Value {
@@ -177,8 +168,7 @@ async fn watch(programs: &Programs, writer: &dyn Transport, sizes: Sizes, encodi
             json!({"metadata": {"labels": {"change": format!("{client}-{done}-{encoding:?}")}}}).to_string(),
         );
         let kind = "application/merge-patch+json";
-        let answer = load::send(writer, Method::PATCH, &path, Encoding::Json, (kind, body)).await?;
-        answer.collect().await.map(drop).map_err(anyhow::Error::from_boxed)
+        load::fetch(writer, Method::PATCH, &path, Encoding::Json, (kind, body)).await.map(drop)
     };
     let outcome = closed_loop(WRITERS, sizes.time, change).await?;
     let expected = outcome.operations * sizes.watchers as u64;

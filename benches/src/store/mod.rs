@@ -116,7 +116,7 @@ fn bounded(text: &str, least: f64, most: f64) -> Result<f64, String> {
     }
 }
 
-fn scale(text: &str) -> Result<f64, String> {
+pub(crate) fn scale(text: &str) -> Result<f64, String> {
     bounded(text, 0.001, 100.0)
 }
 

@@ -96,7 +96,7 @@ fn append_members(part: &[u8], is_first: bool, to: &mut Vec<u8>) {
     to.extend_from_slice(part.strip_prefix(b",").filter(|_| is_first).unwrap_or(part));
 }
 
-/// Whether JSON text has this string as it is, whichever program wrote it. Go also escapes `<`, `>` and `&`.
+/// Whether the JSON text that Kelson or Go writes has this string as it is. Go also escapes `<`, `>` and `&`.
 pub fn is_never_escaped(text: &str) -> bool {
     text.bytes().all(|byte| byte.is_ascii_graphic() && !br#""\<>&"#.contains(&byte))
 }

@@ -10,6 +10,8 @@ use rustc_hash::FxBuildHasher;
 
 /// Bits that one term sets.
 const BITS_OF_TERM: u32 = 4;
+/// Terms of a selector that are compared at most. A list compares them for each object while it holds the cache's lock.
+const MAX_TERMS: usize = 32;
 
 /// A set of terms. A term is a label or a selectable field, with its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,9 +52,16 @@ impl Signature {
 
 /// The terms that a selector requires: of each group, an object must have at least one.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RequiredTerms(pub Vec<Vec<Signature>>);
+pub struct RequiredTerms(Vec<Vec<Signature>>);
 
 impl RequiredTerms {
+    /// Keeps the groups that fit [`MAX_TERMS`]. Without the others, more objects are admitted.
+    pub fn new(groups: impl Iterator<Item = Vec<Signature>>) -> RequiredTerms {
+        let mut room = MAX_TERMS;
+        let fits = |group: &Vec<Signature>| room.checked_sub(group.len()).map(|rest| room = rest).is_some();
+        RequiredTerms(groups.filter(fits).collect())
+    }
+
     /// False only if an object with this signature cannot match.
     pub fn admit(&self, signature: Signature) -> bool {
         self.0.iter().all(|group| group.iter().any(|term| signature.may_contain(*term)))
@@ -62,6 +71,13 @@ impl RequiredTerms {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn groups_beyond_the_bound_are_not_compared() {
+        let groups = [MAX_TERMS + 1, MAX_TERMS - 1, 2, 1, 1].map(|terms| vec![Signature::of_field(0, "a"); terms]);
+        let kept: Vec<usize> = RequiredTerms::new(groups.into_iter()).0.iter().map(Vec::len).collect();
+        assert_eq!(kept, [MAX_TERMS - 1, 1]);
+    }
 
     #[test]
     fn few_objects_pass_for_the_label_of_another() {

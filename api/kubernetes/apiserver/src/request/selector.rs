@@ -177,7 +177,7 @@ fn required_terms(labels: &[Label], fields: &[(Target, String, bool)], stored: &
         }
         _ => None,
     });
-    RequiredTerms(labels.chain(fields).collect())
+    RequiredTerms::new(labels.chain(fields))
 }
 
 /// Whether a text is a label selector.

@@ -1,7 +1,7 @@
 //! Printer columns of custom resources.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::SystemTime;
 
 use kelson_wire::kube::timestamp;
@@ -14,6 +14,10 @@ use crate::table::duration;
 
 /// Bytes of text in a row after which its cells are empty. Each column can show the whole object.
 const MAX_ROW_BYTES: usize = 1 << 20;
+/// Values that one scan of an object looks for at most. The scan compares each member with each of their paths.
+const MAX_PARTS: usize = 64;
+
+static NAME: LazyLock<JsonPath> = LazyLock::new(|| JsonPath::parse(".metadata.name").unwrap_or_default());
 
 const NAME_DESCRIPTION: &str = "The name of the object, which is unique among those of its kind in its namespace.";
 const AGE_DESCRIPTION: &str = "The time since the object was created.";
@@ -23,8 +27,6 @@ const AGE_PATH: &str = ".metadata.creationTimestamp";
 #[derive(Debug)]
 struct Column {
     path: JsonPath,
-    /// Position in [`Columns::parts`] of the value that the leading fields of the path lead to.
-    part: usize,
     /// `string`, `integer`, `number`, `boolean` or `date`.
     kind: String,
 }
@@ -33,7 +35,7 @@ struct Column {
 #[derive(Debug, Default)]
 pub struct Columns {
     columns: Vec<Column>,
-    /// The paths of the values that cells are made of: first the name's, then the distinct ones of the columns.
+    /// The paths of the values that cells are made of: see [`parts_of`]. Without any, the whole object is parsed.
     parts: Vec<Vec<String>>,
     /// `columnDefinitions` of its tables.
     pub definitions: Value,
@@ -48,8 +50,6 @@ impl Columns {
             json!({"name": "Name", "type": "string", "format": "name", "description": NAME_DESCRIPTION, "priority": 0});
         let mut definitions = vec![name];
         let mut columns = Vec::new();
-        let mut parts = vec![vec!["metadata".to_string(), "name".to_string()]];
-        let mut positions = BTreeMap::new();
         for column in list {
             let text = |name: &str| column.get(name).and_then(Value::as_str).unwrap_or_default();
             // As in kube-apiserver, the table ends before a column with a malformed path.
@@ -65,15 +65,9 @@ impl Columns {
                 "description": description,
                 "priority": column.get("priority").and_then(Value::as_i64).unwrap_or(0),
             }));
-
-            let fields: Vec<String> = path.leading_fields().map(String::from).collect();
-            let part = *positions.entry(fields).or_insert_with_key(|fields| {
-                parts.push(fields.clone());
-                parts.len() - 1
-            });
-            columns.push(Column { path, part, kind: text("type").into() });
+            columns.push(Column { path, kind: text("type").into() });
         }
-        Columns { columns, parts, definitions: definitions.into() }
+        Columns { parts: parts_of(&columns), columns, definitions: definitions.into() }
     }
 
     /// The cells of one object. Ages count from `now`.
@@ -84,27 +78,41 @@ impl Columns {
     /// [`Columns::cells`] for the JSON text of an object. One scan finds the values that the columns need, and only
     /// those are parsed.
     pub fn cells_of_text(&self, text: &[u8], now: SystemTime) -> Vec<Value> {
-        let start = |fields: &Vec<String>| if fields.is_empty() { 0..text.len() } else { 0..0 };
-        let mut found: Vec<_> = self.parts.iter().map(start).collect();
-        json_scan::find_all(text, 0, &|part, depth| self.parts[part].get(depth).map(String::as_str), &mut found);
-        let parse = |range: Range<usize>| serde_json::from_slice::<Value>(&text[range]).ok();
-        let values: Vec<_> =
-            found.into_iter().map(|range| if range.is_empty() { None } else { parse(range) }).collect();
+        let whole = [Vec::new()];
+        let parts = if self.parts.is_empty() { &whole[..] } else { &self.parts };
+        let mut found: Vec<_> = parts.iter().map(|part| if part.is_empty() { 0..text.len() } else { 0..0 }).collect();
+        json_scan::find_all(text, 0, &|part, depth| parts[part].get(depth).map(String::as_str), &mut found);
+        let parse = |range: Range<usize>| (!range.is_empty()).then(|| serde_json::from_slice(&text[range]).ok())?;
+        let values: Vec<Option<Value>> = found.into_iter().map(parse).collect();
 
-        let name = values.first().cloned().flatten().unwrap_or_default();
+        let name = first_value(&NAME, parts, &values).cloned().unwrap_or_default();
         let mut bytes = 0;
         let cells = self.columns.iter().map(|column| {
             if bytes > MAX_ROW_BYTES {
                 return Value::Null;
             }
-            let found = column.path.find_after(self.parts[column.part].len(), values[column.part].as_ref());
-            // A cell has only the first value that the path leads to.
-            let cell = found.first().map_or(Value::Null, |first| column.cell(first, now));
+            let cell = first_value(&column.path, parts, &values).map_or(Value::Null, |first| column.cell(first, now));
             bytes += cell.as_str().map_or(0, str::len);
             cell
         });
         std::iter::once(name).chain(cells).collect()
     }
+}
+
+/// The leading fields of the paths, without those that lie inside another. No byte of an object is then parsed twice.
+fn parts_of(columns: &[Column]) -> Vec<Vec<String>> {
+    let paths = columns.iter().map(|column| &column.path).chain([&*NAME]);
+    let mut parts: Vec<Vec<String>> = paths.map(|path| path.leading_fields().map(String::from).collect()).collect();
+    kelson_common::sort::by(&mut parts, Ord::cmp);
+    parts.dedup_by(|later, kept| later.starts_with(kept));
+    if parts.len() > MAX_PARTS { Vec::new() } else { parts }
+}
+
+/// A cell has only the first value that its path leads to. `values` are those of `parts`.
+fn first_value<'a>(path: &'a JsonPath, parts: &[Vec<String>], values: &'a [Option<Value>]) -> Option<&'a Value> {
+    let part =
+        parts.iter().position(|part| path.leading_fields().take(part.len()).eq(part.iter().map(String::as_str)))?;
+    path.find_after(parts[part].len(), values[part].as_ref()).first().copied()
 }
 
 impl Column {
@@ -143,6 +151,20 @@ mod tests {
             ]
         });
         prop::collection::btree_map(name(), value, 0..6).prop_map(|map| json!(map))
+    }
+
+    #[test]
+    fn nested_or_many_columns_parse_no_value_twice() {
+        let columns = |paths: &mut dyn Iterator<Item = String>| {
+            Columns::parse(&paths.map(|path| json!({"type": "integer", "jsonPath": path})).collect::<Vec<_>>())
+        };
+        let nested = columns(&mut (0..100).rev().map(|depth| format!(".spec{}", ".a".repeat(depth))));
+        assert_eq!(nested.parts, [vec!["metadata", "name"], vec!["spec"]]);
+
+        let many = columns(&mut (0..MAX_PARTS).map(|number| format!(".spec.c{number}")));
+        assert!(many.parts.is_empty());
+        let cells = many.cells(&json!({"metadata": {"name": "n"}, "spec": {"c1": 7}}), SystemTime::UNIX_EPOCH);
+        assert_eq!(cells[..3], [json!("n"), Value::Null, json!(7)]);
     }
 
     proptest! {

@@ -156,6 +156,19 @@ fn what_is_no_object_is_refused() {
     assert_eq!(cut["metadata"]["name"], "a\u{fffd}\u{fffd}");
 }
 
+/// Protobuf has `apiVersion` and `kind` only in its envelope, and not in items of lists.
+fn remove_type_meta(value: &mut Value, shape: &Shape) {
+    match (value, shape) {
+        (Value::Array(items), Shape::List(item)) => items.iter_mut().for_each(|value| remove_type_meta(value, item)),
+        (Value::Object(fields), Shape::Struct(_)) => {
+            let ty = shape.structure().unwrap();
+            fields.retain(|name, _| !ty.is_kind || !matches!(name.as_str(), "apiVersion" | "kind"));
+            fields.iter_mut().for_each(|(name, value)| remove_type_meta(value, &ty.field(name).unwrap().shape));
+        }
+        _ => {}
+    }
+}
+
 /// Each field of each kind, in the forms of text that other programs write.
 #[test]
 fn every_kind_comes_back_from_its_protobuf_form() {
@@ -164,8 +177,7 @@ fn every_kind_comes_back_from_its_protobuf_form() {
         for extreme in [Extreme::Largest, Extreme::Smallest] {
             let sample = schema::sample(ty, extreme).to_string().replace("0001-01-01", "2026-02-03");
             let mut wanted: Value = serde_json::from_str(&sample).unwrap();
-            let fields = wanted.as_object_mut().unwrap();
-            fields.retain(|name, _| !matches!(name.as_str(), "apiVersion" | "kind"));
+            remove_type_meta(&mut wanted, &Shape::Struct(ty.index));
 
             let escaped = wanted.to_string().replace("\"odd\"", "\"\\u006fdd\"").replace("\"name\"", "\"n\\u0061me\"");
             for text in [wanted.to_string(), format!(" {wanted:#}\n"), escaped] {

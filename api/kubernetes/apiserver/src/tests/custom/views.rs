@@ -26,6 +26,8 @@ fn definition_of(variant: Variant) -> Value {
     if !variant.has_port {
         schema["openAPIV3Schema"]["properties"]["spec"]["properties"].as_object_mut().unwrap().remove("port");
     }
+    // Versions with equal schemas must also have equal selectable fields.
+    schema["openAPIV3Schema"]["description"] = json!("beta");
     spec["versions"][1]["schema"] = schema;
     spec["versions"][0]["additionalPrinterColumns"] =
         json!([{"name": "Only", "type": "string", "jsonPath": format!(".spec.{}", variant.column)}]);

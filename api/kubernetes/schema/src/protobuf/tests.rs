@@ -175,7 +175,9 @@ fn every_kind_comes_back_from_its_protobuf_form() {
     let mut compared = 0;
     for ty in schema::types().iter().filter(|ty| ty.is_kind && ty.group() != "apiextensions.k8s.io") {
         for extreme in [Extreme::Largest, Extreme::Smallest] {
-            let sample = schema::sample(ty, extreme).to_string().replace("0001-01-01", "2026-02-03");
+            // Go's zero time is read as null, and the last second of the year 9999 has no fraction.
+            let sample = schema::sample(ty, extreme).to_string();
+            let sample = sample.replace("0001-01-01", "2026-02-03").replace("9999-12-31", "2026-02-03");
             let mut wanted: Value = serde_json::from_str(&sample).unwrap();
             remove_type_meta(&mut wanted, &Shape::Struct(ty.index));
 

@@ -49,11 +49,23 @@ async fn assert_round_trips(round_trips: u32, request: impl AsyncFn()) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_does_not_wait_for_the_round_trips_of_others() {
-    let (cluster, leader) = found(ROUND_TRIP).await;
-    for (member, round_trips) in [(leader, 1), (leader % 3 + 1, 2)] {
+    // A machine that stands still for seconds causes an election, which takes several round trips here. Writes wait
+    // for it, and the next attempt finds the new leader. A write that is lost still times out.
+    let patient = |config| Config { election: ELECTION, request_timeout: Duration::from_secs(15), ..config };
+    let cluster = Cluster::found_apart(&THREE, patient, ROUND_TRIP / 2).await;
+    write(&cluster.node(cluster.leader(&THREE).await), "first", "1").await;
+
+    for round_trips in [1, 2] {
         for length in [1, 70_000] {
-            let node = cluster.node(member);
-            assert_round_trips(round_trips, async || _ = write(&node, "key", "x".repeat(length)).await).await;
+            let request = async || {
+                let leader = cluster.leader(&THREE).await;
+                let member = if round_trips == 1 { leader } else { leader % 3 + 1 };
+                if let Err(error) = cluster.node(member).propose(put("key", "x".repeat(length))).await {
+                    let members = THREE.map(|id| cluster.node(id).status());
+                    panic!("{length} bytes through {member}, while {leader} led: {error}\n{members:#?}");
+                }
+            };
+            assert_round_trips(round_trips, request).await;
         }
     }
     cluster.end().await;

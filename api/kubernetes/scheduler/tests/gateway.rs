@@ -234,6 +234,8 @@ impl World {
                 if wanted(&seen) {
                     return;
                 }
+                // A list may take longer than the pace. Without a pause it would starve the scheduler on this thread.
+                pace.reset();
                 pace.tick().await;
             }
         };

@@ -32,6 +32,8 @@ pub(crate) struct Plan {
     /// As the watch cache has it. Its revision guards the write.
     pub object: Object,
     pub result: Deleted,
+    /// Whether the result is stored before the object is removed.
+    pub is_marked_first: bool,
     /// The members in [`TREE`], or null if nothing reads them.
     pub tree: Value,
 }
@@ -54,7 +56,8 @@ pub(crate) fn plan(request: &ApiRequest<'_>, namespace: &str, name: &str, option
         DeletionStep::Remove => (object.value.clone(), true),
     };
     let result = Deleted { bytes, revision: object.mod_revision, uid: outline.uid.to_owned(), gone };
-    Some(Plan { object, result, tree })
+    let is_marked_first = gone && outline.marks.precede_removal(resource);
+    Some(Plan { object, result, is_marked_first, tree })
 }
 
 /// [`Plan::tree`], if admission accepts the deletion.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
-use kelson_wire::store::{Object, Written};
+use kelson_wire::store::{Object, StoreError, Written};
 use serde_json::Value;
 
 use super::deletion_marks::{DeletionMarks, positive};
@@ -136,7 +136,11 @@ impl Deletion<'_> {
     async fn of_cached(&self, namespace: &str) -> ApiResult<Option<Attempt>> {
         let Some(request) = self.request.filter(|_| !self.dry_run) else { return Ok(None) };
         let Some(plan) = deletion::plan(request, namespace, self.name, self.options) else { return Ok(None) };
-        let attempt = self.write(&plan.object, plan.result, &plan.tree).await?;
+        let attempt = if plan.is_marked_first {
+            Box::pin(self.mark_and_remove(&plan.object, plan.result)).await?
+        } else {
+            self.write(&plan.object, plan.result, &plan.tree).await?
+        };
         if matches!(attempt, Attempt::Done(_)) {
             request.fast_paths.count(FastPath::Deletion);
         }
@@ -180,7 +184,13 @@ impl Deletion<'_> {
             DeletionStep::Remove | DeletionStep::Leave => object.value.clone(),
         };
         let planned = Deleted { bytes, revision: object.mod_revision, uid: uid.to_owned(), gone };
-        if self.dry_run || !is_written { Ok(Attempt::Done(planned)) } else { self.write(object, planned, value).await }
+        if self.dry_run || !is_written {
+            Ok(Attempt::Done(planned))
+        } else if gone && marks.precede_removal(resource) {
+            self.mark_and_remove(object, planned).await
+        } else {
+            self.write(object, planned, value).await
+        }
     }
 
     /// The options as webhooks and policies get them: with the grace period that applies to the object, and for the
@@ -222,10 +232,45 @@ impl Deletion<'_> {
                 }
                 Ok(Attempt::Done(Deleted { revision, ..planned }))
             }
-            Written::Conflict { current: now, .. } => {
-                now.map(Attempt::Conflict).ok_or_else(|| StatusError::not_found(resource, self.name))
+            Written::Conflict { current: now, .. } => self.conflict(now),
+        }
+    }
+
+    /// Stores the last state of a pod and then removes it, so that watches report the marks in both events, as those of
+    /// kube-apiserver do. If the request ends in between, the next deletion or update removes the pod.
+    async fn mark_and_remove(&self, object: &Object, planned: Deleted) -> ApiResult<Attempt> {
+        let Deletion { cluster, resource, .. } = *self;
+        let last_state = cluster.stored_form(resource, &planned.bytes);
+        let written = cluster.store.put(object.key.clone(), last_state, object.mod_revision, object.lease).await;
+        let marked = match written {
+            Ok(Written::Done { revision }) => revision,
+            Ok(Written::Conflict { current: now, .. }) => return self.conflict(now),
+            // A lack of room must not prevent the request that makes room.
+            Err(error) if matches!(error, StoreError::NoSpace) || error.exceeded_limit().is_some() => {
+                return self.write(object, planned, &Value::Null).await;
+            }
+            Err(error) => return Err(error.into()),
+        };
+
+        let mut expected = marked;
+        for _ in 0..MAX_ATTEMPTS {
+            let now = match cluster.store.delete(object.key.clone(), expected).await? {
+                Written::Done { revision } => return Ok(Attempt::Done(Deleted { revision, ..planned })),
+                Written::Conflict { current: now, .. } => now,
+            };
+            let now = now.map(|now| CurrentObject::parse(resource, now)).transpose()?;
+            match now.filter(|now| metadata_text(&now.value, "uid") == planned.uid.as_str()) {
+                Some(changed) => expected = changed.object.mod_revision,
+                // Another request has removed it, and the name may belong to a new pod.
+                None => return Ok(Attempt::Done(Deleted { revision: marked, ..planned })),
             }
         }
+        Err(StatusError::modified(resource, self.name))
+    }
+
+    /// The outcome of a write that found `now` in the store.
+    fn conflict(&self, now: Option<Object>) -> ApiResult<Attempt> {
+        now.map(Attempt::Conflict).ok_or_else(|| StatusError::not_found(self.resource, self.name))
     }
 }
 

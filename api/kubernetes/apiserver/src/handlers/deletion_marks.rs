@@ -99,10 +99,15 @@ impl DeletionMarks {
         if marked == *self { DeletionStep::Leave } else { DeletionStep::Mark(marked) }
     }
 
+    /// Whether a removal begins or shortens a grace period. Its [`DeletionMarks::last_state`] is then stored first.
+    pub fn precede_removal(&self, resource: &Resource) -> bool {
+        resource.strategy.graceful && (self.end.is_null() || self.running_grace(resource).is_some())
+    }
+
     /// The marks of a removed object of a kind with graceful deletion. They show that its period is over.
     pub fn last_state(&self, resource: &Resource) -> DeletionMarks {
         // An object whose period had already ended is returned with the finalizers that it had.
-        let finalizers = match self.end.is_null() || self.running_grace(resource).is_some() {
+        let finalizers = match self.precede_removal(resource) {
             true => with_collector_finalizer(&self.finalizers, None),
             false => self.finalizers.clone(),
         };

@@ -50,6 +50,45 @@ async fn pods_wait_for_their_kubelet() {
 }
 
 #[tokio::test]
+async fn watches_see_the_marks_of_a_pod_before_it_goes() {
+    let cluster = Cluster::new().await;
+    let mut events = cluster.watch(&format!("{PODS}?watch=true")).await;
+    for name in ["unbound", "forced", "terminating", "evicted"] {
+        let path = format!("{PODS}/{name}");
+        let mut body = pod(name);
+        if name != "unbound" {
+            body["spec"]["nodeName"] = json!("n1");
+        }
+        cluster.post(PODS, body).await.ok();
+        assert_eq!(events.brief().await, ("ADDED".into(), name.into()));
+
+        let at_once = json!({"gracePeriodSeconds": 0});
+        if name == "terminating" {
+            cluster.delete(&path, json!({})).await.ok();
+            assert_eq!(events.brief().await, ("MODIFIED".into(), name.into()));
+        }
+        if name == "evicted" {
+            // An eviction never takes the fast path. Its first write is the condition DisruptionTarget.
+            let eviction = json!({
+                "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": at_once,
+            });
+            cluster.post(&format!("{path}/eviction"), eviction).await.ok();
+            assert_eq!(events.brief().await, ("MODIFIED".into(), name.into()));
+        } else {
+            cluster.delete(&path, if name == "unbound" { json!({}) } else { at_once }).await.ok();
+        }
+
+        for kind in ["MODIFIED", "DELETED"] {
+            let event = events.next().await.unwrap();
+            let metadata = &event["object"]["metadata"];
+            assert_eq!(event["type"], kind, "{name}");
+            assert_eq!(metadata["deletionGracePeriodSeconds"], 0, "{name}");
+            assert!(metadata["deletionTimestamp"].is_string(), "{name}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_eviction_is_a_deletion() {
     let cluster = Cluster::new().await;
     cluster.post(PODS, pod("p")).await.ok();

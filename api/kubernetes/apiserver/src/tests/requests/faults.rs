@@ -171,6 +171,59 @@ async fn a_pod_whose_generated_name_is_taken_gets_another_one() {
 }
 
 #[tokio::test]
+async fn a_deletion_succeeds_if_another_write_follows_the_marks_of_its_pod() {
+    const KEY: &str = "/registry/pods/default/p";
+    for between in ["changed", "removed", "replaced"] {
+        let store = ModelStore::new();
+        let other = store.clone();
+        let hook: Hook = Arc::new(move |called, key| {
+            if called != "written" || key != KEY.as_bytes() {
+                return Ok(());
+            }
+            let stored = other.get(Bytes::from(KEY)).now_or_never().unwrap()?.object.unwrap();
+            let value: Value = serde_json::from_slice(&stored.value).unwrap();
+            if value["metadata"]["deletionTimestamp"].is_null() {
+                return Ok(());
+            }
+            let mut successor = pod("p");
+            successor["metadata"]["uid"] = json!("other");
+            let write = match between {
+                "changed" => other.put(stored.key, stored.value, stored.mod_revision, 0),
+                "removed" => other.delete(stored.key, stored.mod_revision),
+                _ => other.put(stored.key, successor.to_string().into(), stored.mod_revision, 0),
+            };
+            write.now_or_never().unwrap().map(drop)
+        });
+        let hooked = Arc::new(HookedStore(store.clone(), hook));
+        let cluster = Cluster { gateway: Gateway::start(hooked, Config::without_controllers()).await.unwrap(), store };
+        let created = cluster.post(PODS, pod("p")).await.ok();
+
+        let options = json!({"preconditions": {"resourceVersion": created["metadata"]["resourceVersion"]}});
+        let gone = cluster.delete(&format!("{PODS}/p"), options).await.ok();
+        assert_eq!(gone["metadata"]["uid"], created["metadata"]["uid"], "{between}");
+        assert_eq!(cluster.stored(KEY).await.is_some(), between == "replaced", "{between}");
+    }
+}
+
+#[tokio::test]
+async fn a_pod_is_removed_if_the_store_has_no_room_for_its_marks() {
+    for refusal in [StoreError::NoSpace, StoreError::Rejected("etcdserver: request is too large".into())] {
+        let store = ModelStore::new();
+        let exists = AtomicBool::new(false);
+        let hook: Hook = Arc::new(move |called, key| {
+            let is_pod = called == "put" && key.starts_with(b"/registry/pods/");
+            if is_pod && exists.swap(true, Ordering::Relaxed) { Err(refusal.clone()) } else { Ok(()) }
+        });
+        let hooked = Arc::new(HookedStore(store.clone(), hook));
+        let cluster = Cluster { gateway: Gateway::start(hooked, Config::without_controllers()).await.unwrap(), store };
+        cluster.post(PODS, pod("p")).await.ok();
+
+        cluster.delete(&format!("{PODS}/p"), json!({})).await.ok();
+        assert_eq!(cluster.stored("/registry/pods/default/p").await, None);
+    }
+}
+
+#[tokio::test]
 async fn a_watch_cache_goes_on_after_a_panic() {
     let has_panicked = AtomicBool::new(false);
     let once = move || assert!(has_panicked.swap(true, Ordering::Relaxed), "a planted fault");

@@ -26,7 +26,7 @@ pub struct Path<'a> {
     segment: Segment<'a>,
 }
 
-impl Path<'_> {
+impl<'a> Path<'a> {
     /// The object itself.
     pub const ROOT: Path<'static> = Path { parent: None, segment: Segment::Root };
 
@@ -36,12 +36,18 @@ impl Path<'_> {
     }
 
     /// The path one step further.
-    pub fn push<'b>(&'b self, segment: Segment<'b>) -> Path<'b> {
+    pub fn push<'b>(&'b self, segment: Segment<'b>) -> Path<'b>
+    where
+        'a: 'b,
+    {
         Path { parent: Some(self), segment }
     }
 
     /// A field below this path.
-    pub fn field<'b>(&'b self, name: &'b str) -> Path<'b> {
+    pub fn field<'b>(&'b self, name: &'b str) -> Path<'b>
+    where
+        'a: 'b,
+    {
         self.push(Segment::Field(name))
     }
 
@@ -56,7 +62,10 @@ impl Path<'_> {
     }
 
     /// An entry of the map at this path, written `[key]`.
-    pub fn entry<'b>(&'b self, key: &'b str) -> Path<'b> {
+    pub fn entry<'b>(&'b self, key: &'b str) -> Path<'b>
+    where
+        'a: 'b,
+    {
         self.push(Segment::Entry(key))
     }
 

@@ -109,6 +109,17 @@ async fn a_change_shows_its_cost_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_form_for_a_pool_that_is_gone_does_not_create_it() {
+    let region = Region::new();
+    let Some((mut browser, _, _task)) = open(&region).await else { return };
+    for action in ["do=scale&count=1", "do=autoscale&min=1&max=2"] {
+        let form = format!("{{method: 'POST', body: new URLSearchParams('pool=gone&{action}')}}");
+        let page = browser.eval(&format!("fetch('/managed/rg/shop', {form}).then((page) => page.text())")).await;
+        assert!(page.as_str().unwrap().contains("shop has no pool gone."), "{action}: {page}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn queries_have_a_chart_a_table_and_an_address() {
     let region = Region::new();
     let Some((mut browser, address, _task)) = open(&region).await else { return };

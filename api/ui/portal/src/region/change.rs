@@ -334,12 +334,12 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         let wrong = || Failure::Invalid(format!("{:?} is not a number.", form.get(field)));
         form.get(field).trim().parse::<u32>().map_err(|_| wrong())
     };
+    if matches!(form.get("do"), "scale" | "autoscale") {
+        // A pool that does not exist would be created.
+        self::pool(&account.managed_cluster(group, name).await?, form.get("pool"))?;
+    }
     let (method, target, body) = match form.get("do") {
-        "scale" => {
-            // A pool that does not exist would be created.
-            self::pool(&account.managed_cluster(group, name).await?, form.get("pool"))?;
-            (Method::PUT, pool, json!({"properties": {"count": number("count")?}}))
-        }
+        "scale" => (Method::PUT, pool, json!({"properties": {"count": number("count")?}})),
         "autoscale" => {
             let bounds = json!({"enableAutoScaling": true, "minCount": number("min")?, "maxCount": number("max")?});
             (Method::PUT, pool, json!({ "properties": bounds }))

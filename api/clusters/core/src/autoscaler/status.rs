@@ -37,7 +37,7 @@ impl Reporter {
         let new = pending.iter().filter(|pod| !self.stuck.contains(&*pod.metadata.uid));
         for pod in new.take(MAX_EVENTS).collect::<Vec<_>>() {
             self.stuck.insert(pod.metadata.uid.to_string());
-            let message = "pod didn't trigger scale-up: no agent pool that fits it can grow".into();
+            let message = "pod didn't trigger scale-up: no node pool that fits it can grow".into();
             let event = Event { source: COMPONENT, reason: "NotTriggerScaleUp", message };
             event.record(kubernetes, "Pod", &pod.metadata).await;
         }

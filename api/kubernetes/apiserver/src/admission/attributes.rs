@@ -170,6 +170,13 @@ impl<'a> Attributes<'a> {
         serde_json::from_slice(self.namespace_text()).unwrap_or_default()
     }
 
+    /// The labels of the namespace, null if it has none.
+    pub fn namespace_labels(&self) -> Value {
+        let text = self.namespace_text();
+        let labels = json_scan::path(text, &["metadata", "labels"]);
+        labels.and_then(|range| serde_json::from_slice(&text[range]).ok()).unwrap_or_default()
+    }
+
     /// An annotation of the namespace.
     pub fn namespace_annotation(&self, name: &str) -> Option<String> {
         let text = self.namespace_text();

@@ -94,7 +94,7 @@ impl MatchConstraints {
         if let Some(namespace) = own.filter(|_| attributes.operation != Operation::Delete) {
             return selects(&self.namespaces, &namespace["metadata"]["labels"]);
         }
-        selects(&self.namespaces, &attributes.namespace_object()["metadata"]["labels"])
+        selects(&self.namespaces, &attributes.namespace_labels())
     }
 
     fn selects_object(&self, attributes: &Attributes<'_>, object: Option<&Value>) -> bool {

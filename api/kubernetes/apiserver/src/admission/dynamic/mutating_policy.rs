@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::super::{Attributes, Operation};
 use super::expressions::{BUDGET, MANY_PARAMS, MATCH_BUDGET, RequestVariables, evaluate};
 use super::policy::Policy;
+use super::request_variables::Authorizers;
 use super::versions::{present, present_or_null, take};
 use super::{MutationRounds, review};
 use crate::cel::Budget;
@@ -92,10 +93,11 @@ fn mutate(
     let namespace = if attributes.resource().namespaced { attributes.namespace_object() } else { Value::Null };
     let request = review::request(attributes, served);
     let old = present_or_null(attributes, served, attributes.old).map_err(|error| fail(explain(error))).ok()?;
+    let authorizers = Authorizers::new(attributes);
     let mut changed = false;
     for (at, mutation) in policy.spec["mutations"].as_array().into_iter().flatten().enumerate() {
-        let shown = present(attributes, served, object).map_err(|error| fail(explain(error))).ok()?;
-        let facts = RequestVariables::new(attributes, &shown, &old, &request);
+        let shown = present(attributes, served, object).map_err(|error| fail(explain(error))).ok()?.into_owned();
+        let facts = RequestVariables::new(&authorizers, &shown, &old, &request);
         let facts = facts.with("namespaceObject", &namespace).with("params", param);
         let mut budget = BUDGET;
         let variables = policy.variables(&facts, &mut budget);

@@ -8,14 +8,14 @@ use crate::auth::{self, ResourceAttributes};
 use crate::cel::{self, AccessCheck, Answer, Question};
 use crate::request::fields;
 
-impl<'a> RequestVariables<'a> {
-    /// The variables of a request. `object` and `old` are in the version of the hook, null where there is none.
-    pub fn new(
-        attributes: &Attributes<'_>,
-        object: &'a Value,
-        old: &'a Value,
-        request: &'a Value,
-    ) -> RequestVariables<'a> {
+/// The variables `authorizer` and `authorizer.requestResource`, which are the same for all hooks of a request.
+pub struct Authorizers {
+    any: cel::Value<'static>,
+    request_resource: cel::Value<'static>,
+}
+
+impl Authorizers {
+    pub fn new(attributes: &Attributes<'_>) -> Authorizers {
         let check = access_check(attributes);
         let (resource, subresource) = attributes.resource_names();
         let question = Question {
@@ -26,12 +26,27 @@ impl<'a> RequestVariables<'a> {
             name: attributes.name.to_string(),
             ..Question::default()
         };
+        Authorizers {
+            request_resource: cel::Value::Access(check.clone().request_resource(question)),
+            any: cel::Value::Access(check.authorizer()),
+        }
+    }
+}
+
+impl<'a> RequestVariables<'a> {
+    /// The variables of a request. `object` and `old` are in the version of the hook, null where there is none.
+    pub fn new(
+        authorizers: &Authorizers,
+        object: &'a Value,
+        old: &'a Value,
+        request: &'a Value,
+    ) -> RequestVariables<'a> {
         RequestVariables(vec![
             ("object", cel::Value::from_json(object)),
             ("oldObject", cel::Value::from_json(old)),
             ("request", cel::Value::from_json(request)),
-            ("authorizer.requestResource", cel::Value::Access(check.clone().request_resource(question))),
-            ("authorizer", cel::Value::Access(check.authorizer())),
+            ("authorizer.requestResource", authorizers.request_resource.clone()),
+            ("authorizer", authorizers.any.clone()),
         ])
     }
 

@@ -1,9 +1,31 @@
 //! AdmissionRequests: a request as webhooks and expressions see it.
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::super::Attributes;
 use crate::registry::Served;
+
+/// An `AdmissionReview` for a webhook.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Review<'a> {
+    pub kind: &'static str,
+    pub api_version: String,
+    pub request: ReviewRequest<'a>,
+}
+
+/// An `AdmissionRequest` with its objects.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReviewRequest<'a> {
+    pub uid: &'a str,
+    /// The result of [`request`].
+    #[serde(flatten)]
+    pub members: &'a Value,
+    pub object: &'a Value,
+    pub old_object: &'a Value,
+}
 
 /// Group, version and kind of what a request has as its object.
 fn kind(attributes: &Attributes<'_>, served: &Served) -> Value {

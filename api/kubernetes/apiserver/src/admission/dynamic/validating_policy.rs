@@ -1,5 +1,7 @@
 //! ValidatingAdmissionPolicy: expressions that must be true for a request.
 
+use std::cell::LazyCell;
+
 use http::StatusCode;
 use kelson_schema::versions;
 use serde_json::{Value, json};
@@ -7,7 +9,7 @@ use serde_json::{Value, json};
 use super::super::Attributes;
 use super::expressions::{BUDGET, MANY_PARAMS, MATCH_BUDGET, RequestVariables, Variables, evaluate};
 use super::policy::{Binding, Policy};
-use super::review;
+use super::request_variables::Authorizers;
 use super::versions::Versions;
 use crate::cel::Budget;
 use crate::long_work;
@@ -58,7 +60,9 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
             denial = Some((message, failure.reason.clone()));
         }
     };
-    let namespace = if attributes.resource().namespaced { attributes.namespace_object() } else { Value::Null };
+    let namespace =
+        LazyCell::new(|| if attributes.resource().namespaced { attributes.namespace_object() } else { Value::Null });
+    let authorizers = LazyCell::new(|| Authorizers::new(attributes));
     for policy in policies {
         let object = versions.object;
         let Some(served) = policy.matcher.find(attributes, object) else { continue };
@@ -72,7 +76,6 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
         if bindings.is_empty() {
             continue;
         }
-        let request = review::request(attributes, &served);
         let version = match versions.of(&served) {
             Ok(version) => version,
             Err(_) if policy.ignores_failure => continue,
@@ -93,7 +96,7 @@ pub fn run(policies: &[Policy], attributes: &Attributes<'_>, versions: &mut Vers
                 }
             };
             for param in &params {
-                let facts = RequestVariables::new(attributes, &version.object, &version.old, &request);
+                let facts = RequestVariables::new(&authorizers, &version.object, &version.old, &version.request);
                 let facts = facts.with("namespaceObject", &namespace).with("params", param);
                 let evaluate = || evaluate_policy(policy, &facts, &mut annotations);
                 let failures = long_work::run_if(params.len() > MANY_PARAMS, evaluate);

@@ -1,19 +1,24 @@
 //! The objects of a request in the versions that hooks want to see.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::super::{Attributes, Operation, connect_options};
+use super::review;
 use crate::object::{metadata_mut, metadata_text};
 use crate::registry::{Served, Subresource, scale, strategy};
 use crate::status::{ApiResult, StatusError};
 
-/// An object and the one that it replaces, in one version. Null where there is none.
-pub struct Versioned {
+/// A request in one version.
+pub struct Versioned<'a> {
     served: Arc<Served>,
-    pub object: Value,
-    pub old: Value,
+    /// The object and the one that it replaces. Null where there is none.
+    pub object: Cow<'a, Value>,
+    pub old: Cow<'a, Value>,
+    /// The `AdmissionRequest` without these objects.
+    pub request: Value,
 }
 
 /// The versions of one request. Each is made once.
@@ -21,22 +26,24 @@ pub struct Versions<'a> {
     attributes: &'a Attributes<'a>,
     /// `None` for a deletion.
     pub object: Option<&'a Value>,
-    made: Vec<Versioned>,
+    made: Vec<Arc<Versioned<'a>>>,
 }
 
 /// An object as hooks see it.
 ///
 /// # Errors
 /// 500 if a conversion webhook fails.
-pub fn present(attributes: &Attributes<'_>, served: &Served, object: &Value) -> ApiResult<Value> {
+pub fn present<'a>(attributes: &Attributes<'_>, served: &Served, object: &'a Value) -> ApiResult<Cow<'a, Value>> {
     if attributes.subresource == Some(Subresource::Scale) {
-        return Ok(scale::of(&attributes.resource().scale, object, attributes.revision));
+        return Ok(Cow::Owned(scale::of(&attributes.resource().scale, object, attributes.revision)));
     }
-    let mut object = object.clone();
+    let mut object = Cow::Borrowed(object);
     if attributes.exchanged.is_none() {
-        served.to_served(&mut object)?;
+        if served.resource.codec.is_some() || !served.is_stored() {
+            served.to_served(object.to_mut())?;
+        }
         if attributes.revision > 0 {
-            object["metadata"]["resourceVersion"] = json!(attributes.revision.to_string());
+            object.to_mut()["metadata"]["resourceVersion"] = json!(attributes.revision.to_string());
         }
     }
     Ok(object)
@@ -46,8 +53,12 @@ pub fn present(attributes: &Attributes<'_>, served: &Served, object: &Value) -> 
 ///
 /// # Errors
 /// As above.
-pub fn present_or_null(attributes: &Attributes<'_>, served: &Served, object: Option<&Value>) -> ApiResult<Value> {
-    object.map_or(Ok(Value::Null), |object| present(attributes, served, object))
+pub fn present_or_null<'a>(
+    attributes: &Attributes<'_>,
+    served: &Served,
+    object: Option<&'a Value>,
+) -> ApiResult<Cow<'a, Value>> {
+    object.map_or(Ok(Cow::Owned(Value::Null)), |object| present(attributes, served, object))
 }
 
 /// Takes over an object that a hook has changed; returns whether it differs from the one that the hook saw.
@@ -106,17 +117,21 @@ impl<'a> Versions<'a> {
         Versions { attributes, object, made: Vec::new() }
     }
 
-    /// The objects as `served` has them.
+    /// The request as `served` has it.
     ///
     /// # Errors
     /// 500 if a conversion webhook fails.
-    pub fn of(&mut self, served: &Arc<Served>) -> ApiResult<&Versioned> {
-        let known = self.made.iter().position(|version| Arc::ptr_eq(&version.served, served));
-        if known.is_none() {
-            let object = present_or_null(self.attributes, served, self.object)?;
-            let old = present_or_null(self.attributes, served, self.attributes.old)?;
-            self.made.push(Versioned { served: served.clone(), object, old });
+    pub fn of(&mut self, served: &Arc<Served>) -> ApiResult<Arc<Versioned<'a>>> {
+        if let Some(known) = self.made.iter().find(|version| Arc::ptr_eq(&version.served, served)) {
+            return Ok(known.clone());
         }
-        Ok(&self.made[known.unwrap_or(self.made.len() - 1)])
+        let version = Arc::new(Versioned {
+            served: served.clone(),
+            object: present_or_null(self.attributes, served, self.object)?,
+            old: present_or_null(self.attributes, served, self.attributes.old)?,
+            request: review::request(self.attributes, served),
+        });
+        self.made.push(version.clone());
+        Ok(version)
     }
 }

@@ -9,11 +9,13 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::{Attributes, Operation};
+use super::MutationRounds;
 use super::answer::{self, Verdict};
 use super::expressions::{MATCH_BUDGET, RequestVariables, Variables};
-use super::versions::{Versions, present_or_null, take};
+use super::request_variables::Authorizers;
+use super::review::{Review, ReviewRequest};
+use super::versions::{Versioned, Versions, take};
 use super::webhook_config::Webhook;
-use super::{MutationRounds, review};
 use crate::outbound::CallError;
 use crate::patch;
 use crate::registry::Served;
@@ -29,23 +31,17 @@ enum Refusal {
 
 impl Webhook {
     /// The resource in the version for the webhook, if the request is for it.
-    fn find(
-        &self,
-        attributes: &Attributes<'_>,
-        object: Option<&Value>,
-        show: impl FnOnce(&Arc<Served>) -> ApiResult<(Value, Value)>,
-    ) -> ApiResult<Option<Arc<Served>>> {
-        let Some(served) = self.matcher.find(attributes, object) else { return Ok(None) };
+    fn find(&self, attributes: &Attributes<'_>, versions: &mut Versions<'_>) -> ApiResult<Option<Arc<Served>>> {
+        let Some(served) = self.matcher.find(attributes, versions.object) else { return Ok(None) };
         if self.conditions.is_empty() {
             return Ok(Some(served));
         }
-        let (object, old) = show(&served)?;
-        let request = review::request(attributes, &served);
-        let facts = RequestVariables::new(attributes, &object, &old, &request);
+        let shown = versions.of(&served)?;
+        let facts = RequestVariables::new(&Authorizers::new(attributes), &shown.object, &shown.old, &shown.request);
         match self.conditions.hold(&facts, &Variables::default(), &mut MATCH_BUDGET.clone()) {
             Ok(holds) => Ok(holds.then_some(served)),
             Err(_) if self.ignores_failure => Ok(None),
-            Err(error) => Err(attributes.forbidden(&object, error)),
+            Err(error) => Err(attributes.forbidden(&shown.object, error)),
         }
     }
 
@@ -53,8 +49,7 @@ impl Webhook {
     async fn call(
         &self,
         attributes: &Attributes<'_>,
-        served: &Served,
-        (object, old): (&Value, &Value),
+        shown: &Versioned<'_>,
         mutates: bool,
     ) -> Result<Verdict, Refusal> {
         if attributes.dry_run && !self.takes_dry_run {
@@ -73,18 +68,16 @@ impl Webhook {
         let target = &target.with_credentials(users);
         let _wait = crate::request::waits::Wait::begin();
         let uid = uuid::Uuid::new_v4().to_string();
-        let mut request = review::request(attributes, served);
-        request["uid"] = json!(uid);
-        request["object"] = object.clone();
-        request["oldObject"] = old.clone();
-        let review = json!({
-            "kind": "AdmissionReview", "apiVersion": format!("admission.k8s.io/{version}"), "request": request,
-        });
+        let request =
+            ReviewRequest { uid: &uid, members: &shown.request, object: &shown.object, old_object: &shown.old };
+        let review = Review { kind: "AdmissionReview", api_version: format!("admission.k8s.io/{version}"), request };
+        let review = serde_json::to_vec(&review)
+            .map_err(|error| Refusal::Failed(format!("could not create admission objects: {error}")))?;
         let outbound = &attributes.request.cluster.outbound;
         // The webhook learns how long the request can still wait, rounded up to seconds.
         let left = attributes.request.deadline.saturating_duration_since(Instant::now());
         let left = Duration::from_secs(left.as_secs() + 1);
-        let answer = outbound.call_webhook(target, review.to_string(), self.timeout.min(left)).await;
+        let answer = outbound.call_webhook(target, review, self.timeout.min(left)).await;
         if let Err(CallError::Skipped(why)) = &answer {
             attributes.request.notes.warn(format!("webhook {:?} was skipped: {why}", self.name));
             attributes.annotate(format!("{}/skipped", self.name), "simulated");
@@ -138,23 +131,19 @@ pub async fn mutate(
     let round = usize::from(rounds.is_second);
     rounds.webhooks.begin(rounds.is_second, object);
     for (at, webhook) in webhooks.iter().enumerate() {
-        let show = |served: &Arc<Served>, object: &Value| -> ApiResult<(Value, Value)> {
-            let object = present_or_null(attributes, served, has_object.then_some(object))?;
-            Ok((object, present_or_null(attributes, served, attributes.old)?))
-        };
-        let found = webhook.find(attributes, has_object.then_some(&*object), |served| show(served, object))?;
-        let Some(served) = found else { continue };
+        let mut versions = Versions::new(attributes, has_object.then_some(&*object));
+        let Some(served) = webhook.find(attributes, &mut versions)? else { continue };
         if rounds.webhooks.skips(rounds.is_second, &webhook.key) {
             continue;
         }
-        let (shown, old) = show(&served, object)?;
+        let shown = versions.of(&served)?;
         let annotate = |prefix: &str, members: String| {
             let configuration = json!(webhook.configuration);
             let name = json!(webhook.name);
             let value = format!("{{\"configuration\":{configuration},\"webhook\":{name},{members}}}");
             attributes.request.notes.annotate(format!("{prefix}round_{round}_index_{at}"), value);
         };
-        let verdict = match webhook.call(attributes, &served, (&shown, &old), true).await {
+        let verdict = match webhook.call(attributes, &shown, true).await {
             Ok(verdict) => Ok(verdict),
             Err(Refusal::Denied(error)) => Err(error),
             Err(Refusal::Failed(why)) => {
@@ -163,11 +152,13 @@ pub async fn mutate(
                 webhook.failure(attributes, &why, key).map_or_else(|| Ok(Verdict::default()), Err)
             }
         };
+        let has_patch = |verdict: &Verdict| verdict.patch.as_array().is_some_and(|operations| !operations.is_empty());
+        let unpatched = verdict.as_ref().is_ok_and(has_patch).then(|| Value::clone(&shown.object));
+        drop((versions, shown));
         let changed = verdict.and_then(|verdict| {
-            let changed = apply(webhook, attributes, &served, (shown, object), &verdict.patch)?;
-            if verdict.patch.as_array().is_some_and(|operations| !operations.is_empty()) {
-                annotate(PATCH_ANNOTATION, format!("\"patch\":{},\"patchType\":\"JSONPatch\"", verdict.patch));
-            }
+            let Some(unpatched) = unpatched else { return Ok(false) };
+            let changed = apply(webhook, attributes, &served, (unpatched, object), &verdict.patch)?;
+            annotate(PATCH_ANNOTATION, format!("\"patch\":{},\"patchType\":\"JSONPatch\"", verdict.patch));
             Ok(changed)
         });
         annotate("mutation.webhook.admission.k8s.io/", format!("\"mutated\":{}", matches!(changed, Ok(true))));
@@ -191,9 +182,6 @@ fn apply(
     (shown, object): (Value, &mut Value),
     patch: &Value,
 ) -> ApiResult<bool> {
-    if patch.as_array().is_none_or(Vec::is_empty) {
-        return Ok(false);
-    }
     if shown.is_null() {
         return Err(StatusError::internal(format!(
             "admission webhook {:?} attempted to modify the object, which is not supported for this operation",
@@ -211,16 +199,12 @@ fn apply(
 pub async fn validate(webhooks: &[Webhook], attributes: &Attributes<'_>, versions: &mut Versions<'_>) -> ApiResult<()> {
     let mut calls = Vec::new();
     for webhook in webhooks {
-        let object = versions.object;
-        let mut show =
-            |served: &Arc<Served>| versions.of(served).map(|shown| (shown.object.clone(), shown.old.clone()));
-        if let Some(served) = webhook.find(attributes, object, &mut show)? {
-            calls.push((webhook, show(&served)?, served));
+        if let Some(served) = webhook.find(attributes, versions)? {
+            calls.push((webhook, versions.of(&served)?));
         }
     }
-    let answers = calls.iter().map(|(webhook, (object, old), served)| async move {
-        (webhook, webhook.call(attributes, served, (object, old), false).await)
-    });
+    let answers =
+        calls.iter().map(|(webhook, shown)| async move { (webhook, webhook.call(attributes, shown, false).await) });
     // Each ignored failure is annotated, also behind a denial.
     let mut first_error = None;
     for (at, (webhook, answer)) in join_all(answers).await.into_iter().enumerate() {

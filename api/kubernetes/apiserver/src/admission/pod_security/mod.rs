@@ -49,7 +49,7 @@ fn applied(attributes: &Attributes<'_>) -> Applied {
 
     let defaults = request.admission.default_policy;
     let (policy, errors) = match memchr::memmem::find(attributes.namespace_text(), PREFIX) {
-        Some(_) => Policy::parse(&attributes.namespace_object()["metadata"]["labels"], defaults),
+        Some(_) => Policy::parse(&attributes.namespace_labels(), defaults),
         None => (defaults, Vec::new()),
     };
     if errors.is_empty() && policy.is_privileged() { Applied::Privileged } else { Applied::Policy(policy, errors) }

@@ -13,11 +13,12 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 # The only address of a namespace besides loopback. kube-apiserver needs one, and a default route.
 ADDRESS = "192.0.2.1"
 TOKEN = "administrator"
+PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 START_SECONDS = 180
 STOP_SECONDS = 5
 # A node unpacks all images before it starts its kubelet.
@@ -102,7 +103,7 @@ def until_ready(command: Sequence[str | Path], log: Path, **options: Any) -> Ite
 def link_programs(folder: Path, kelson: Path, real: Path | None = None) -> Path:
     """Fills a folder with Kelson under the names of Kubernetes' programs. Those in the folder `real` come first."""
     folder.mkdir(parents=True, exist_ok=True)
-    for name in ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"):
+    for name in PROGRAMS:
         (folder / name).unlink(missing_ok=True)
         (folder / name).symlink_to((real / name if real and (real / name).exists() else kelson).resolve())
     if real and not (real / "kube-apiserver").exists():
@@ -152,19 +153,50 @@ def answers(url: str) -> bool:
     return True
 
 
+def write_kubeconfig(file: Path, url: str, user: str = "admin", token: str = TOKEN) -> None:
+    kubeconfig = {
+        "apiVersion": "v1",
+        "kind": "Config",
+        "current-context": "suite",
+        "contexts": [{"name": "suite", "context": {"cluster": "suite", "user": user}}],
+        "clusters": [{"name": "suite", "cluster": {"server": url, "insecure-skip-tls-verify": True}}],
+        "users": [{"name": user, "user": {"token": token}}],
+    }
+    file.write_text(json.dumps(kubeconfig))
+
+
+class ApiServer(NamedTuple):
+    url: str
+    store: subprocess.Popen[bytes]
+    server: subprocess.Popen[bytes]
+
+
 @contextlib.contextmanager
 def api_server(programs: Path, flags: Sequence[str] = ()) -> Iterator[str]:
     """Runs etcd and kube-apiserver of a folder, and yields the URL. Logs and a kubeconfig are written to the folder."""
+    with (
+        tempfile.TemporaryDirectory() as data,
+        api_server_processes(programs, Path(data), flags, store_flags=["--unsafe-no-fsync=true"]) as started,
+    ):
+        yield started.url
+
+
+@contextlib.contextmanager
+def api_server_processes(
+    programs: Path, data: Path, flags: Sequence[str] = (), store_flags: Sequence[str] = (), users: Sequence[str] = ()
+) -> Iterator[ApiServer]:
+    """Like `api_server`, with a store that syncs to the folder `data`. The token of each of `users` is its name."""
     with contextlib.ExitStack() as stack:
-        data = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         store_port, peer_port, port = free_ports(3)
         store = f"http://127.0.0.1:{store_port}"
         url, key = f"https://127.0.0.1:{port}", data / "accounts.key"
         subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
-        (data / "tokens").write_text(f"{TOKEN},admin,1,system:masters\n")
-        etcd = [f"{programs}/etcd", f"--data-dir={data}/store", "--unsafe-no-fsync=true"]
+        tokens = [f"{TOKEN},admin,1,system:masters\n", *(f"{user},{user},{user}\n" for user in users)]
+        (data / "tokens").write_text("".join(tokens))
+        etcd = [f"{programs}/etcd", f"--data-dir={data}/store", *store_flags]
         etcd += [f"--listen-client-urls={store}", f"--advertise-client-urls={store}"]
-        stack.enter_context(running([*etcd, f"--listen-peer-urls=http://127.0.0.1:{peer_port}"], programs / "etcd.log"))
+        etcd += [f"--listen-peer-urls=http://127.0.0.1:{peer_port}"]
+        member = stack.enter_context(running(etcd, programs / "etcd.log"))
         poll(lambda: answers(f"{store}/health"), f"the store; see {programs}/etcd.log")
         command = [f"{programs}/kube-apiserver", f"--etcd-servers={store}", f"--cert-dir={data}/certificates"]
         command += ["--bind-address=127.0.0.1", f"--secure-port={port}", f"--advertise-address={ADDRESS}"]
@@ -183,13 +215,5 @@ def api_server(programs: Path, flags: Sequence[str] = ()) -> Iterator[str]:
             return answers(f"{url}/readyz") and answers(f"{url}/api/v1/namespaces/default")
 
         poll(ready, f"the API server; see {log}")
-        kubeconfig = {
-            "apiVersion": "v1",
-            "kind": "Config",
-            "current-context": "suite",
-            "contexts": [{"name": "suite", "context": {"cluster": "suite", "user": "admin"}}],
-            "clusters": [{"name": "suite", "cluster": {"server": url, "insecure-skip-tls-verify": True}}],
-            "users": [{"name": "admin", "user": {"token": TOKEN}}],
-        }
-        (programs / "kubeconfig").write_text(json.dumps(kubeconfig))
-        yield url
+        write_kubeconfig(programs / "kubeconfig", url)
+        yield ApiServer(url, member, server)

@@ -220,6 +220,8 @@ SUITE_VARIABLES = $(sort NAME AGAIN MINUTES PROGRAM PROFILE RESULTS CACHE CARGO_
 	$(shell grep -oE '[$$][{]?[A-Z_]+' $(SUITE_TABLE) | tr -d '$${'))
 NODE_PROGRAMS := kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
 UPSTREAM_PROGRAMS = $(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
+# `clusterloader2` needs none if it runs only Kelson, or if UPSTREAM names a folder that has them and etcd.
+LOAD_TEST_PEERS = $(if $(UPSTREAM)$(filter kelson,$(ONLY)),,kube-apiserver kube-controller-manager kube-scheduler)
 # NEW and OLD name folders that have both packages of this tree and of the last release.
 GUEST_PACKAGES = $(if $(NEW),,package package-node) $(if $(OLD),,$(RELEASED)/packages)
 GUEST_PROFILE = $(if $(NEW),prebuilt,$(if $(filter command,$(origin PROFILE)),$(PROFILE),dist))

@@ -1,0 +1,257 @@
+"""Kubernetes' load test on Kelson as four processes, and then on etcd with Kubernetes' three programs.
+
+clusterloader2 and its `testing/load/config.yaml` are those of a checkout of kubernetes/perf-tests, unmodified. The
+nodes of both sides are `kelson nodesim`. Prints CPU time and peak memory of each process, and their ratios.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple
+
+from lib.arguments import absolute, path_parser
+from lib.control_plane import (
+    PROGRAMS,
+    TOKEN,
+    Connection,
+    api_server_processes,
+    is_isolated,
+    link_programs,
+    poll,
+    restart_isolated,
+    running,
+    write_kubeconfig,
+)
+from lib.outcomes import checked
+
+KELSON, KUBERNETES = "kelson", "kubernetes"
+TITLES = {KELSON: "Kelson", KUBERNETES: "Kubernetes"}
+ROLES = dict(zip(PROGRAMS, ("store", "API server", "controllers", "scheduler"), strict=True))
+NODES = "nodesim"
+# Relative to the folder `clusterloader2` of the checkout.
+CONFIG = "testing/load/config.yaml"
+
+PODS_PER_SECOND = 50
+# As in `kelson bench load`, so that the limits of Kubernetes' controllers and scheduler do not set the pace.
+CLIENT_RATE = 10 * PODS_PER_SECOND
+# With fewer, the time for the scaling rounds to 0 s at that rate, and clusterloader2 refuses the test.
+MIN_NODES = 7
+STORE_QUOTA_BYTES = 8 << 30
+OVERRIDES = {
+    "CL2_LOAD_TEST_THROUGHPUT": PODS_PER_SECOND,
+    "CL2_DEFAULT_QPS": PODS_PER_SECOND,
+    # These need a provisioner of volumes, system pods, and real kernels.
+    "CL2_ENABLE_PVS": False,
+    "ENABLE_SYSTEM_POD_METRICS": False,
+    "CL2_ENABLE_CLUSTER_OOMS_TRACKER": False,
+    # In seconds. A phase that is stuck fails sooner.
+    "CL2_CREATE_OPERATION_TIMEOUT_BUFFER": 240,
+    "CL2_UPDATE_OPERATION_TIMEOUT_BUFFER": 240,
+    "CL2_DELETE_OPERATION_TIMEOUT_BUFFER": 240,
+}
+
+Processes = dict[str, subprocess.Popen[bytes]]
+
+
+class Usage(NamedTuple):
+    cpu_seconds: float
+    peak_mib: float
+
+
+@dataclass(frozen=True)
+class Run:
+    has_passed: bool
+    # By the names of PROGRAMS, and NODES.
+    usage: dict[str, Usage]
+
+    def total(self, names: Iterable[str]) -> Usage:
+        return Usage(*map(sum, zip(*(self.usage[name] for name in names), strict=True)))
+
+
+def usage(pid: int) -> Usage:
+    process = Path(f"/proc/{pid}")
+    ticks = sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13]))
+    peak_kib = int((process / "status").read_text().partition("VmHWM:")[2].split()[0])
+    return Usage(ticks / os.sysconf("SC_CLK_TCK"), peak_kib / 1024)
+
+
+def build(source: Path, program: Path) -> None:
+    """Go's cache finds what has changed in the checkout. No figure counts the client, so it is not optimised."""
+    print("building clusterloader2 (several minutes, once)", flush=True)
+    flags = ["-trimpath", "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-ldflags=-s -w"]
+    if subprocess.run(["go", "build", *flags, "-o", program, "./cmd"], cwd=source).returncode:
+        sys.exit(f"`go build` failed in {source}")
+
+
+def require_running(processes: Processes, folder: Path) -> None:
+    for name, process in processes.items():
+        if process.poll() is not None:
+            sys.exit(f"{name} ended with status {process.returncode}; see {folder}/{name}.log")
+
+
+def schedulable_nodes(url: str) -> int:
+    """A node has a taint until the controllers have seen it Ready."""
+    connection = Connection(url, TOKEN)
+    with contextlib.closing(connection.http):
+        nodes = json.loads(connection.send("GET", "/api/v1/nodes"))["items"]
+    return sum(not node["spec"].get("taints") for node in nodes)
+
+
+@contextlib.contextmanager
+def cluster(folder: Path, kelson: Path, nodes: int) -> Iterator[Processes]:
+    """Runs the four programs of a folder and simulated nodes. Yields when all nodes take pods."""
+    with contextlib.ExitStack() as stack:
+        # The folder for temporary files may be in memory, where a sync costs nothing.
+        data = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
+        # Pods mount a CA, and the simulated kubelets sign their certificate with one. No client verifies with it.
+        command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "365", "-subj", "/CN=ca"]
+        subprocess.run([*command, "-keyout", data / "ca.key", "-out", data / "ca.crt"], check=True, capture_output=True)
+
+        clients = {
+            "kube-controller-manager": ["--use-service-account-credentials", f"--root-ca-file={data}/ca.crt"],
+            "kube-scheduler": [],
+        }
+        users = {name: f"system:{name}" for name in clients}
+        quota = [f"--quota-backend-bytes={STORE_QUOTA_BYTES}"]
+        api = stack.enter_context(api_server_processes(folder, data, store_flags=quota, users=list(users.values())))
+        processes = {"etcd": api.store, "kube-apiserver": api.server}
+
+        for name, flags in clients.items():
+            write_kubeconfig(data / name, api.url, users[name], token=users[name])
+            # A leader ends when the store stalls, which would end the measurement.
+            command = [f"{folder}/{name}", f"--kubeconfig={data}/{name}", "--secure-port=0", "--leader-elect=false"]
+            command += [f"--kube-api-qps={CLIENT_RATE}", f"--kube-api-burst={CLIENT_RATE}", *flags]
+            processes[name] = stack.enter_context(running(command, folder / f"{name}.log"))
+
+        command = [str(kelson), NODES, f"--nodes={nodes}", f"--kubeconfig={folder}/kubeconfig", f"--cert-dir={data}"]
+        processes[NODES] = stack.enter_context(running(command, folder / f"{NODES}.log"))
+
+        def ready() -> bool:
+            require_running(processes, folder)
+            return schedulable_nodes(api.url) == nodes
+
+        poll(ready, f"{nodes} nodes; see the logs in {folder}")
+        yield processes
+
+
+def load_test(options: argparse.Namespace, folder: Path, processes: Processes) -> bool:
+    """Runs clusterloader2 to its end. If it fails, prints its errors."""
+    (folder / "overrides.json").write_text(json.dumps(OVERRIDES))
+    command = [options.clusterloader2, f"--testconfig={CONFIG}", f"--nodes={options.nodes}"]
+    command += [f"--testoverrides={file}" for file in (folder / "overrides.json", *options.overrides)]
+    # With a managed provider it expects no access to the machines of the control plane.
+    command += ["--provider=aks", "--enable-exec-service=false"]
+    command += [f"--kubeconfig={folder}/kubeconfig", f"--report-dir={folder}/reports", "--v=2"]
+    log = folder / "clusterloader2.log"
+    # clusterloader2 also takes flags and overrides from its environment.
+    with running(command, log, cwd=options.source, env={}) as client:
+        while client.poll() is None:
+            require_running(processes, folder)
+            time.sleep(0.5)
+
+    if client.returncode:
+        text = log.read_text(errors="replace")
+        # Its summary of a test, or else the reason why it ended before that.
+        errors = re.search(r"\]   (Errors: .*?)\n[IWEF]\d{4} ", text, re.DOTALL)
+        print(errors[1] if errors else "\n".join(text.splitlines()[-5:]), f"see {log}", sep="\n")
+    return client.returncode == 0
+
+
+def measure(options: argparse.Namespace, side: str) -> Run:
+    folder = options.results / side
+    shutil.rmtree(folder, ignore_errors=True)
+    link_programs(folder, options.kelson, options.peers if side == KUBERNETES else None)
+    print(f"{TITLES[side]} with {options.nodes} nodes; logs and reports are in {folder}", flush=True)
+    for program in [options.kelson] if side == KELSON else [folder / name for name in PROGRAMS]:
+        print(f"  {program.name}: {subprocess.check_output([program, '--version'], text=True).splitlines()[0]}")
+
+    with cluster(folder, options.kelson, options.nodes) as processes:
+        before = {name: usage(process.pid) for name, process in processes.items()}
+        began = time.monotonic()
+        has_passed = load_test(options, folder, processes)
+        require_running(processes, folder)
+        used = {name: usage(process.pid) for name, process in processes.items()}
+        checked(f"the load test on {TITLES[side]} ({time.monotonic() - began:.0f} s)", has_passed)
+    during = {name: Usage(last.cpu_seconds - before[name].cpu_seconds, last.peak_mib) for name, last in used.items()}
+    return Run(has_passed, during)
+
+
+def print_table(runs: dict[str, Run]) -> None:
+    """A ratio above 1 means that Kelson needs less."""
+    heading = ["process", *(f"{TITLES[side]}: {unit}" for side in runs for unit in ("CPU s", "peak MiB"))]
+    if len(runs) > 1:
+        heading += ["ratio of CPU", "ratio of memory"]
+    print(f"\n| {' | '.join(heading)} |\n|{'---|' * len(heading)}")
+
+    rows = {role: [name] for name, role in ROLES.items()} | {"sum": list(PROGRAMS), "nodes, not in the sum": [NODES]}
+    for title, names in rows.items():
+        totals = {side: run.total(names) for side, run in runs.items()}
+        cells = [cell for total in totals.values() for cell in (f"{total.cpu_seconds:.2f}", f"{total.peak_mib:.0f}")]
+        if len(runs) > 1:
+            pairs = zip(totals[KUBERNETES], totals[KELSON], strict=True)
+            cells += [f"{theirs / ours:.1f}" if ours else "-" for theirs, ours in pairs]
+        print(f"| {title} | {' | '.join(cells)} |")
+
+    for side, run in runs.items():
+        if not run.has_passed:
+            print(f"\nThe test has failed on {TITLES[side]}, so its figures may be of a part of the load.")
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = path_parser(__doc__, "kelson")
+    parser.add_argument("peers", type=absolute, help="the folder with etcd and Kubernetes' three programs")
+    parser.add_argument("checkout", type=absolute, help="a checkout of kubernetes/perf-tests")
+    parser.add_argument("results", type=absolute, help="the folder for logs, reports and the stores' data")
+    parser.add_argument("--only", choices=TITLES, help="runs one side")
+    parser.add_argument("--nodes", type=int, default=100, metavar="N", help="100 by default; each gets 30 pods")
+    parser.add_argument(
+        "--overrides", type=absolute, action="append", default=[], metavar="FILE", help="further overrides of the test"
+    )
+    parser.add_argument("--clusterloader2", type=absolute, metavar="FILE", help="a program that is built already")
+    options = parser.parse_args()
+
+    options.source = options.checkout / "clusterloader2"
+    options.sides = [options.only] if options.only else list(TITLES)
+    if options.nodes < MIN_NODES:
+        parser.error(f"--nodes must be at least {MIN_NODES}")
+    files = [options.kelson, options.source / CONFIG, *options.overrides, options.clusterloader2]
+    # `link_programs` would put Kelson in the place of a missing one.
+    files += [options.peers / name for name in PROGRAMS if KUBERNETES in options.sides]
+    if missing := [str(file) for file in files if file and not file.is_file()]:
+        sys.exit(f"there is no file {', '.join(missing)}")
+    return options
+
+
+def main() -> bool:
+    options = parse_arguments()
+    options.results.mkdir(parents=True, exist_ok=True)
+    if not options.clusterloader2:
+        options.clusterloader2 = options.results / "clusterloader2"
+        if not is_isolated():
+            build(options.source, options.clusterloader2)
+    if not is_isolated():
+        restart_isolated()
+
+    runs: dict[str, Run] = {}
+    try:
+        for side in options.sides:
+            runs[side] = measure(options, side)
+    finally:
+        # The figures of the first side outlive a crash of the second.
+        if runs:
+            print_table(runs)
+    return all(run.has_passed for run in runs.values())
+
+
+if __name__ == "__main__":
+    sys.exit(not main())

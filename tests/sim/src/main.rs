@@ -7,6 +7,7 @@ mod chaos;
 mod client;
 mod crowd;
 mod dice;
+mod failover;
 mod handover;
 mod invariant;
 #[path = "../../faults/linear.rs"]

@@ -83,6 +83,7 @@ async fn live(world: &Arc<World>) {
         crowd::holds(world).await;
     }
     crate::handover::holds(world).await;
+    crate::failover::holds(world).await;
     liveness::quiet(world).await;
     watching.abort();
     // Lets tasks that are about to panic do so.
@@ -103,7 +104,7 @@ impl World {
 
     /// Whether checkpoints record the remaining time of leases. After a change of leader that is all that is known of
     /// it.
-    fn notes_leases(&self) -> bool {
+    pub fn notes_leases(&self) -> bool {
         self.settings.checkpoint_ms < 10_000
     }
 

@@ -25,7 +25,7 @@ const FINDS: &[(Bug, u64, &str)] = &[
     (Bug::LostIsRetried, 9, "durability"),
     (Bug::LeaderRenewsAlone, 51, "lease"),
     (Bug::LeaseCarriedOver, 2, "lease"),
-    (Bug::LeaseCountedEarly, 460, "lease"),
+    (Bug::LeaseCountedEarly, 2, "lease"),
     (Bug::RenewalNotNoted, 29, "lease"),
     (Bug::RevokedInAnyTerm, 126, "lease"),
     (Bug::PurgeBeforeFlush, 0, "running"),

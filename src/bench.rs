@@ -20,7 +20,7 @@ pub enum BenchCommand {
     Api(api::ApiBench),
     /// Measure a whole cluster: a Deployment from apply to every pod Running, or the scheduler end to end.
     Cluster(cluster::ClusterBench),
-    /// Run a load in the shape of Kubernetes' scalability test, on any cluster or beside Kubernetes: CPU, memory, latencies.
+    /// Run a load like Kubernetes' scalability test, on any cluster or beside Kubernetes: CPU, memory, latencies.
     Load(load::LoadBench),
     /// Measure the API server under the load of a platform team: applies, policies, a webhook, hundreds of CRDs.
     Platform(platform::PlatformBench),

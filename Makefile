@@ -88,7 +88,7 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
 compile portability-test: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now$(SYSROOT:%= --sysroot=%)
 compile: setup
-	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about half an hour on two slow cores)"
+	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about an hour of CPU time on slow cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
 

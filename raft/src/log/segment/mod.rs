@@ -5,11 +5,13 @@
 //! that earlier files can be removed when their entries are purged. One of these becomes the next file. Only one frame
 //! is in flight at a time. Changes without `sync` wait for the next one.
 //!
-//! The state keeps values in these files by hard links. A file with such a link is never reused.
+//! The state keeps values in these files by hard links. A file with such a link is never reused, and is loaded
+//! into the page cache ([`read_back`]).
 
 mod direct;
 mod end_mark;
 mod frame;
+mod read_back;
 mod record;
 mod recovery;
 mod spare;
@@ -35,6 +37,7 @@ use crate::log::disk::Meta;
 use direct::{DirectFile, DirectWrite};
 use end_mark::EndMark;
 use frame::{DATA, Frame, SECTOR};
+use read_back::ReadBack;
 use record::{Index, METAS, PUT_HEAD, RecordLocation};
 use spare::{Preallocation, SPARE};
 
@@ -113,6 +116,7 @@ struct Writer {
     /// Changes that wait for the next frame. Each replaces an earlier one of its kind.
     pending: Vec<LogChange>,
     preparation: Option<Preallocation>,
+    read_back: ReadBack,
     /// Set after a failed write. The content of the disk is unknown then.
     failed: bool,
 }
@@ -152,6 +156,7 @@ impl SegmentDisk {
             mean_frame: 0,
             pending: Vec::new(),
             preparation: None,
+            read_back: ReadBack::new(),
             failed: false,
         };
         let writer = Mutex::new(writer);
@@ -221,6 +226,7 @@ impl SegmentDisk {
             writer.file.write_all_at(raw, writer.end)
         };
         written.map_err(|e| self.failed(writer.number, &e))?;
+        writer.read_back.written(&writer.file, writer.end..writer.end + size);
         writer.end += size;
         writer.mean_frame = (7 * writer.mean_frame + size) / 8;
         let has_new_length = files.is_some() || writer.end > writer.length;
@@ -247,6 +253,8 @@ impl SegmentDisk {
             let zeros = writer.mean_frame < if is_linked(&writer.file) { LINKED_WITHOUT_ZEROS } else { WITHOUT_ZEROS };
             writer.preparation =
                 Preallocation::begin(self.dir.clone(), writer.number + 1, next_size(writer.room), zeros);
+        } else if writer.end > writer.room - writer.room / 8 {
+            writer.preparation.iter_mut().for_each(Preallocation::hurry);
         }
         Ok(())
     }

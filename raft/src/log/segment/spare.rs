@@ -3,13 +3,18 @@
 //! The file is a recycled one with purged entries, or for small frames a new one filled with zeros. Overwriting
 //! existing blocks does not change file system metadata, so a sync only writes the data. This reduces the duration of a
 //! 4 KiB write by 30 % and makes no difference for 128 KiB.
+//!
+//! The zeros share the disk with the log, whose sync has up to three steps that each wait behind them. So they are
+//! written in small pieces with pauses, and those that are missing when the file is needed are left out.
 
 use std::{
     fs::{self, File, OpenOptions},
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
+    sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel},
     thread::JoinHandle,
+    time::Instant,
 };
 
 use aligned_vec::{AVec, ConstAlign};
@@ -18,7 +23,9 @@ use rustix::fs::FallocateFlags;
 use super::direct::{self, ALIGNMENT};
 
 /// Bytes of zeros per write. A sync of the log may have to wait for one.
-const PIECE: usize = 256 << 10;
+const PIECE: usize = 64 << 10;
+/// The pause after a piece is so many times as long as its write.
+const PAUSE_FACTOR: u32 = 7;
 
 pub(super) fn file_name(number: u64) -> String {
     format!("{number:016x}.log")
@@ -49,25 +56,37 @@ pub(super) fn open(path: &Path) -> io::Result<File> {
 }
 
 /// Preallocation of a file on a thread of its own.
-pub(super) struct Preallocation(JoinHandle<io::Result<File>>);
+pub(super) struct Preallocation {
+    thread: JoinHandle<io::Result<File>>,
+    /// Closed when the file is soon needed.
+    unneeded: Option<SyncSender<()>>,
+}
 
 impl Preallocation {
     /// Starts the preparation of file `number`: the spare file, or a new one of `size` bytes. `None` if no thread can
     /// be started.
     pub(super) fn begin(dir: PathBuf, number: u64, size: u64, zeros: bool) -> Option<Preallocation> {
-        let work = move || prepare(&dir, number, size, zeros);
+        let (unneeded, needed) = sync_channel(0);
+        let work = move || prepare(&dir, number, size, zeros.then_some(&needed));
         let thread = std::thread::Builder::new().name("kelson-log-next".to_owned()).spawn(work);
-        thread.ok().map(Preallocation)
+        thread.ok().map(|thread| Preallocation { thread, unneeded: Some(unneeded) })
+    }
+
+    /// Leaves out the remaining zeros, so that the file is synced before a write needs it.
+    pub(super) fn hurry(&mut self) {
+        self.unneeded = None;
     }
 
     /// Waits for the file. `None` if the preparation has failed. Then the file is created on demand, which reports an
     /// error of the disk.
-    pub(super) fn end(self) -> Option<File> {
-        self.0.join().ok()?.ok()
+    pub(super) fn end(mut self) -> Option<File> {
+        self.hurry();
+        self.thread.join().ok()?.ok()
     }
 }
 
-fn prepare(dir: &Path, number: u64, size: u64, zeros: bool) -> io::Result<File> {
+/// A new file gets zeros until the channel `zeros` is closed.
+fn prepare(dir: &Path, number: u64, size: u64, zeros: Option<&Receiver<()>>) -> io::Result<File> {
     let path = dir.join(file_name(number));
     let spare = dir.join(SPARE);
     if fs::rename(&spare, &path).is_ok() {
@@ -90,17 +109,15 @@ fn prepare(dir: &Path, number: u64, size: u64, zeros: bool) -> io::Result<File> 
     made
 }
 
-fn make(path: &Path, size: u64, mut zeros: bool) -> io::Result<File> {
-    let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).open(path)?;
-    match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size) {
-        // Allocates all blocks or none: a nearly full disk is not filled up, not even for a moment.
-        Ok(()) => {}
+fn make(path: &Path, size: u64, zeros: Option<&Receiver<()>>) -> io::Result<File> {
+    let file = create(path)?;
+    // Allocates all blocks or none: a nearly full disk is not filled up, not even for a moment.
+    match (rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size), zeros) {
+        (Ok(()), None) => {}
+        (Ok(()), Some(_)) => clear(path, &file, size, zeros)?,
         // Without zeros the file would have no blocks.
-        Err(rustix::io::Errno::OPNOTSUPP) => zeros = true,
-        Err(error) => return Err(error.into()),
-    }
-    if zeros {
-        clear(path, &file, size)?;
+        (Err(rustix::io::Errno::OPNOTSUPP), _) => clear(path, &file, size, None)?,
+        (Err(error), _) => return Err(error.into()),
     }
     file.sync_all()?;
     // The file is overwritten by direct writes, so its pages are not needed in the page cache.
@@ -108,18 +125,23 @@ fn make(path: &Path, size: u64, mut zeros: bool) -> io::Result<File> {
     Ok(file)
 }
 
-/// Writes zeros, directly if possible. Each part is on disk before the next one is written.
-fn clear(path: &Path, file: &File, size: u64) -> io::Result<()> {
+/// Writes zeros, directly if possible. With a channel it pauses after each piece, and stops once that is closed.
+fn clear(path: &Path, file: &File, size: u64, needed: Option<&Receiver<()>>) -> io::Result<()> {
     let mut zeros: AVec<u8, ConstAlign<ALIGNMENT>> = AVec::new(ALIGNMENT);
     zeros.resize(PIECE, 0);
     let mut past_cache = direct::open(path).ok();
     let mut at = 0;
     while at < size {
         let piece = &zeros[..PIECE.min((size - at) as usize)];
+        let began = Instant::now();
         match past_cache.as_ref().unwrap_or(file).write_all_at(piece, at) {
             Ok(()) => at += piece.len() as u64,
             Err(error) if error.kind() == io::ErrorKind::InvalidInput && past_cache.is_some() => past_cache = None,
             Err(error) => return Err(error),
+        }
+        let pause = PAUSE_FACTOR * began.elapsed();
+        if needed.is_some_and(|needed| needed.recv_timeout(pause) == Err(RecvTimeoutError::Disconnected)) {
+            break;
         }
     }
     Ok(())
@@ -150,6 +172,20 @@ mod tests {
         assert!(!dir.path().join(SPARE).exists());
         fs::create_dir(dir.path().join(file_name(5))).unwrap();
         assert!(begin(5, 10).is_none() && !dir.path().join(UNFINISHED).exists());
+    }
+
+    #[test]
+    fn zeros_end_when_the_file_is_needed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let size = 3 * PIECE as u64;
+        let written = |needed| {
+            clear(&path, &create(&path).unwrap(), size, needed).unwrap();
+            fs::metadata(&path).unwrap().len()
+        };
+        let (_unneeded, open) = sync_channel(0);
+        let (_, closed) = sync_channel(0);
+        assert_eq!([None, Some(&open), Some(&closed)].map(written), [size, size, PIECE as u64]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use http::header;
 use kelson_wire::kube::timestamp;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use super::level::{AuditLevel, AuditStage};
@@ -16,6 +17,19 @@ pub const AUDIT_ID: &str = "audit-id";
 
 /// Bytes of a `User-Agent` that are recorded.
 const MAX_USER_AGENT: usize = 1024;
+
+/// Bytes of an event without objects.
+const USUAL_LINE: usize = 1024;
+
+/// The record at one stage.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Event<'a> {
+    #[serde(flatten)]
+    shared: &'a Map<String, Value>,
+    stage: &'a str,
+    stage_timestamp: String,
+}
 
 /// What is known about a request so far.
 pub struct AuditRecord {
@@ -137,6 +151,10 @@ impl AuditRecord {
         self.event.insert("responseStatus".into(), status);
     }
 
+    pub fn has_status(&self) -> bool {
+        self.event.contains_key("responseStatus")
+    }
+
     /// Adds `requestObject` or `responseObject`.
     pub fn set_object(&mut self, name: &str, mut object: Value) {
         if self.rule.omits_managed_fields {
@@ -147,10 +165,12 @@ impl AuditRecord {
 
     /// An event as a line of JSON.
     pub fn json(&self, stage: AuditStage) -> String {
-        let mut event = self.event.clone();
-        event.insert("stage".into(), stage.name().into());
-        event.insert("stageTimestamp".into(), timestamp::format_micro(SystemTime::now()).into());
-        Value::Object(event).to_string()
+        let stage_timestamp = timestamp::format_micro(SystemTime::now());
+        let event = Event { shared: &self.event, stage: stage.name(), stage_timestamp };
+        let mut line = Vec::with_capacity(USUAL_LINE);
+        // Maps with strings as their keys always have a text.
+        let _ = serde_json::to_writer(&mut line, &event);
+        String::from_utf8(line).unwrap_or_default()
     }
 
     /// An event as a line of text.

@@ -60,7 +60,7 @@ impl Log {
 
     /// Appends a line. Returns whether that succeeded.
     pub fn write(&self, line: &str) -> bool {
-        let line = format!("{line}\n");
+        let line = [line, "\n"].concat();
         let written = match &self.file {
             None => std::io::stdout().lock().write_all(line.as_bytes()),
             Some(file) => file.lock().write(line.as_bytes()),

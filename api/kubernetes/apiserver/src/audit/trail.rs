@@ -9,6 +9,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_generic::authorization::Verdict;
 use kelson_wire::kube::{Body, full};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::AuditRecorder;
@@ -21,6 +22,7 @@ use crate::auth::request::attributes;
 use crate::handlers;
 use crate::registry::{Catalog, Subresource};
 use crate::request::info::RequestInfo;
+use crate::request::negotiation::Encoding;
 use crate::request::notes::{Notes, PATCH_ANNOTATION};
 use crate::request::path::DecodedPath;
 use crate::request::{ApiRequest, negotiation};
@@ -48,11 +50,8 @@ pub struct AuditTrail {
 impl AuditTrail {
     /// Begins the record of a request. `None` if the policy wants nothing of the request.
     pub fn begin(audit: &Arc<AuditRecorder>, user: &User, parts: &Parts, info: &RequestInfo<'_>) -> Option<AuditTrail> {
-        let mut record = audit.record(&attributes(user, info), parts)?;
+        let record = audit.record(&attributes(user, info), parts)?;
         let first = audit.write(&record, AuditStage::RequestReceived);
-        // This outcome stays if the client leaves first.
-        let timeout = StatusError::timeout();
-        record.set_status(timeout.code().as_u16(), Some(timeout.to_value()));
         Some(AuditTrail {
             audit: audit.clone(),
             record,
@@ -116,13 +115,10 @@ impl AuditTrail {
         let is_object = matches!(request.verb, "create" | "update");
         self.withholds_message = !has_body && resource.is("", "secrets") && (is_object || request.verb == "patch");
         let logged = has_body.then(|| request_object(request)).flatten();
-        if is_object {
-            // The level `Metadata` needs no more than a parse.
-            let parse = || negotiation::decode(&request.parts.headers, request.body).ok();
-            let parsed = logged.is_none().then(parse).flatten();
-            if let Some(object) = logged.as_ref().or(parsed.as_ref()) {
-                self.record.complete_reference(&object["metadata"]);
-            }
+        match &logged {
+            _ if !is_object => {}
+            Some(object) => self.record.complete_reference(&object["metadata"]),
+            None => self.record.complete_reference(&sent_metadata(&request.parts.headers, request.body)),
         }
         if let Some(object) = logged {
             self.record.set_object("requestObject", object);
@@ -207,7 +203,28 @@ impl AuditTrail {
 
 impl Drop for AuditTrail {
     fn drop(&mut self) {
+        if !self.record.has_status() {
+            // The client has left before the response.
+            let timeout = StatusError::timeout();
+            self.record.set_status(timeout.code().as_u16(), Some(timeout.to_value()));
+        }
         self.end();
+    }
+}
+
+/// The metadata of the object in a body; null if that is malformed. The rest of JSON text gets no tree.
+fn sent_metadata(headers: &HeaderMap, body: &Bytes) -> Value {
+    #[derive(Deserialize)]
+    struct Sent {
+        metadata: Value,
+    }
+    let is_json = body.starts_with(b"{") && matches!(negotiation::encoding(headers), Ok(Encoding::Json));
+    match is_json.then(|| serde_json::from_slice::<Sent>(body)) {
+        Some(Ok(sent)) => sent.metadata,
+        // This includes a repeated member, of which the last counts.
+        _ => {
+            negotiation::decode(headers, body).ok().and_then(|mut all| all.get_mut("metadata").map(Value::take)).into()
+        }
     }
 }
 
@@ -233,4 +250,25 @@ fn patch(request: &ApiRequest<'_>) -> Option<Value> {
 fn response_object(headers: &HeaderMap, body: &Bytes) -> Option<Value> {
     let parsed = negotiation::decode(headers, body).ok().or_else(|| serde_json::from_slice(body).ok());
     parsed.filter(Value::is_object)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_recorded_metadata_is_that_of_the_parsed_body() {
+        let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
+        for body in [
+            r#"{"spec":{"metadata":{"name":"inner"}},"metadata":{"name":"a"}}"#,
+            r#"{"metadata":{"name":"a"},"metad\u0061ta":{"name":"b"}}"#,
+            r#" {"metadata":{"name":"a","name":"b"}}"#,
+            r#"{"metadata":{"name":"a"},"spec":"#,
+            r#"[{"name":"a"}]"#,
+            "{}",
+        ] {
+            let whole: Value = serde_json::from_str(body).unwrap_or_default();
+            assert_eq!(sent_metadata(&headers, &Bytes::from(body)), whole["metadata"], "{body}");
+        }
+    }
 }

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 use std::ops::Range;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kelson_wire::store::Object;
@@ -92,7 +92,7 @@ pub struct Entry {
     /// Position of the indexed field of the resource plus one, 0 for none.
     index: u8,
     /// The object in protobuf, from the first client on that accepts it.
-    protobuf: OnceLock<Box<[u8]>>,
+    protobuf: OnceLock<Arc<[u8]>>,
     /// Whether a packed entry keeps `protobuf`. Only present states whose event is in the ring do, which bounds them.
     keeps_protobuf: AtomicBool,
 }
@@ -235,11 +235,11 @@ impl Entry {
     }
 
     /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
-    pub fn protobuf(&self, ty: &'static Type) -> Cow<'_, [u8]> {
-        let encode = || protobuf::encode::message_of_text(&self.object_bytes(), ty).unwrap_or_default();
+    pub fn protobuf(&self, ty: &'static Type) -> Arc<[u8]> {
+        let encode = || protobuf::encode::message_of_text(&self.object_bytes(), ty).unwrap_or_default().into();
         match self.line {
-            Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => Cow::Owned(encode()),
-            _ => Cow::Borrowed(self.protobuf.get_or_init(|| encode().into())),
+            Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => encode(),
+            _ => self.protobuf.get_or_init(encode).clone(),
         }
     }
 
@@ -432,9 +432,9 @@ mod tests {
         let mut dictionaries = Dictionaries::default();
         let plain = entry(9, EventKind::Added);
         let early = (0..2).find_map(|_| plain.packed_early(&mut dictionaries)).unwrap();
-        assert!(early.is_packed() && matches!(early.protobuf(ty), Cow::Borrowed(_)));
+        assert!(early.is_packed() && Arc::ptr_eq(&early.protobuf(ty), &early.protobuf(ty)));
         let late = early.packed(&mut dictionaries).unwrap();
-        assert!(matches!(late.protobuf(ty), Cow::Owned(_)));
+        assert!(!Arc::ptr_eq(&late.protobuf(ty), &late.protobuf(ty)));
         assert_eq!((late.object(), late.protobuf(ty)), (plain.object(), plain.protobuf(ty)));
         assert!(plain.packed_early(&mut dictionaries).is_none(), "a client has it in protobuf");
     }

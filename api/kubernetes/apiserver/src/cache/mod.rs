@@ -17,6 +17,7 @@ mod objects;
 mod pace;
 mod packed;
 mod packing;
+mod past;
 mod reflector;
 mod ring;
 mod signature;
@@ -296,9 +297,41 @@ impl Cache {
 
     /// Objects whose key starts with `prefix`, from `start` on.
     pub fn select(&self, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Snapshot {
+        self.select_with(&self.state.read(), Vec::new(), prefix, start, selection)
+    }
+
+    /// [`Cache::select`] as of `revision`, if the ring has all later events.
+    pub fn select_at(&self, revision: i64, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Option<Snapshot> {
         let state = self.state.read();
+        if !(state.oldest..=state.revision).contains(&revision) {
+            return None;
+        }
+        let is_inside = |key: &[u8]| key.starts_with(prefix) && key >= start;
+        let later = state.ring.read(state.ring.after(revision), usize::MAX)?;
+        let replaced = past::replaced(later.filter(|event| is_inside(&event.entry.key)));
+        Some(Snapshot { revision, ..self.select_with(&state, replaced, prefix, start, selection) })
+    }
+
+    /// Whether the ring has an event after `revision`.
+    pub fn has_changed_since(&self, revision: i64) -> bool {
+        self.state.read().ring.newest() > revision
+    }
+
+    /// [`Cache::select`] with earlier states in the place of some present ones.
+    fn select_with(
+        &self,
+        state: &State,
+        replaced: Vec<past::Replaced<'_>>,
+        prefix: &[u8],
+        start: &[u8],
+        selection: Selection<'_>,
+    ) -> Snapshot {
         let from = if start.is_empty() { prefix } else { start };
-        let mut range = state.objects.range(prefix, from);
+        let total = (start.is_empty() && *prefix == self.prefix).then(|| {
+            let existed = replaced.iter().filter(|(_, earlier)| earlier.is_some()).count();
+            state.objects.len() + existed - replaced.iter().filter(|(key, _)| state.objects.contains_key(key)).count()
+        });
+        let mut range = past::restored(state.objects.range(prefix, from), replaced);
         let (entries, left): (Vec<_>, _) = match selection {
             Selection::Page { limit: 0, .. } => (range.by_ref().cloned().collect(), None),
             Selection::Page { limit, left } => (range.by_ref().take(limit).cloned().collect(), left),
@@ -307,8 +340,7 @@ impl Cache {
             }
         };
 
-        let left = left.or_else(|| (start.is_empty() && *prefix == self.prefix).then(|| state.objects.len()));
-        let remaining = match (range.next(), left) {
+        let remaining = match (range.next(), left.or(total)) {
             (None, _) => 0,
             (Some(_), Some(left)) => left.saturating_sub(entries.len()).max(1),
             (Some(_), None) => 1 + range.count(),
@@ -317,20 +349,6 @@ impl Cache {
         let in_page = |key: &&Bytes| last.is_none_or(|last| **key <= last.key);
         let undecodable = state.undecodable_from(prefix, from).take_while(in_page).cloned().collect();
         Snapshot { revision: state.revision, entries, remaining, undecodable }
-    }
-
-    /// [`Cache::select`] as of `revision`, if nothing has changed since.
-    pub fn select_at(&self, revision: i64, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Option<Snapshot> {
-        let unchanged = |cache: &Cache| {
-            let state = cache.state.read();
-            state.revision >= revision && state.oldest <= revision && state.ring.newest() <= revision
-        };
-        if !unchanged(self) {
-            return None;
-        }
-        let snapshot = self.select(prefix, start, selection);
-        // A change may have come between the two locks.
-        unchanged(self).then_some(Snapshot { revision, ..snapshot })
     }
 
     /// Waits until the cache knows everything up to `revision`.
@@ -553,7 +571,8 @@ impl State {
         let cursor = self.ring.end();
         self.ring.push(event.clone(), dropped);
         if let Some(dropped) = dropped.last() {
-            self.oldest = dropped.revision;
+            // The ring may have been cleared since that event was dropped.
+            self.oldest = self.oldest.max(dropped.revision);
         }
         if self.channels.iter().all(FxHashMap::is_empty) {
             return;

@@ -243,13 +243,54 @@ fn a_repeated_change_is_no_event() {
 }
 
 #[test]
-fn a_snapshot_of_the_past_is_given_only_while_it_is_the_present() {
+fn pages_of_each_past_state_are_those_that_it_had() {
+    use rand::{Rng, SeedableRng};
+
+    let mut random = rand::rngs::SmallRng::seed_from_u64(1);
     let cache = cache();
-    cache.apply(vec![put("x", "a", "", 2, 2), Change::Progress { revision: 7 }]);
-    assert!(cache.select_at(1, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).is_none());
-    let snapshot = cache.select_at(4, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).unwrap();
-    assert_eq!((snapshot.revision, snapshot.entries.len()), (4, 1));
-    assert!(cache.select_at(8, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).is_none());
+    let page = |prefix: &str, start: &str, limit, revision: Option<i64>| {
+        let selection = Selection::Page { limit, left: None };
+        let snapshot = match revision {
+            Some(revision) => cache.select_at(revision, prefix.as_bytes(), start.as_bytes(), selection)?,
+            None => cache.select(prefix.as_bytes(), start.as_bytes(), selection),
+        };
+        let objects: Vec<_> = snapshot.entries.iter().map(|entry| (entry.key.clone(), entry.revision)).collect();
+        Some((snapshot.revision, objects, snapshot.remaining))
+    };
+    let mut seen = Vec::new();
+    for revision in 2..400 {
+        let namespace = ["a", "b", "c"][random.random_range(0..3)];
+        let name = random.random_range(0..8).to_string();
+        let key = format!("/registry/pods/{namespace}/{name}");
+        cache.apply(vec![match random.random_range(0..4) {
+            0 => Change::Delete { key: key.clone().into(), revision, previous: None },
+            1 => Change::Progress { revision },
+            _ => put(&name, namespace, "", revision, 1),
+        }]);
+        let prefix = if random.random() { "/registry/pods/".into() } else { format!("/registry/pods/{namespace}/") };
+        let start = if random.random() { key } else { String::new() };
+        let limit = random.random_range(0..6);
+        seen.push((page(&prefix, &start, limit, None), prefix, start, limit, revision));
+    }
+    for (present, prefix, start, limit, revision) in seen {
+        assert_eq!(page(&prefix, &start, limit, Some(revision)), present, "{prefix} {start} {limit}");
+    }
+    assert_eq!([0, 400].map(|revision| page("/registry/pods/", "", 0, Some(revision))), [None, None]);
+    cache.reset(400, Vec::new(), BTreeSet::new());
+    assert_eq!(page("/registry/pods/", "", 0, Some(399)), None);
+}
+
+#[test]
+fn no_state_before_an_undecodable_value_is_restored() {
+    let cache = cache();
+    let end = 2 + ring::MAX_EVENTS as i64;
+    cache.apply((2..end).map(|revision| put("x", "a", "", revision, 2)).collect());
+    let key = "/registry/pods/a/y".into();
+    let object = Object { key, value: "no JSON".into(), mod_revision: end + 1, create_revision: 2, lease: 0 };
+    let damage = Change::Put { object, previous: None };
+    cache.apply(vec![put("x", "a", "", end, 2), damage, put("x", "a", "", end + 2, 2)]);
+    assert!(cache.select_at(end - 1, b"/registry/pods/", b"", Selection::Page { limit: 0, left: None }).is_none());
+    assert!(cache.open(Scope::Namespace("a".into()), Start::After(end - 1), b"/registry/pods/b/").is_err());
 }
 
 #[test]

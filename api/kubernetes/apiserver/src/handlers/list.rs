@@ -9,28 +9,22 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
-use kelson_wire::kube::{Body, BoxError, full};
+use kelson_wire::kube::{Body, BoxError};
 use kelson_wire::store::{ListOptions, StoreError};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::continue_token::Continue;
 use super::encode::{Rows, append_metadata, encoded};
+use super::protobuf_list::{self, CHUNK};
 use crate::cache::{Entry, Scope, Selection, Snapshot};
 use crate::json_scan;
-use crate::protobuf::encode;
-use crate::registry::{ObjectType, Resource, Served};
+use crate::registry::{ObjectType, Served};
 use crate::request::ApiRequest;
 use crate::request::list_options;
-use crate::request::negotiation::{Accept, Encoding, Form, PROTOBUF};
+use crate::request::negotiation::{Accept, Encoding, Form};
 use crate::request::query::Freshness;
 use crate::request::selector::Selector;
-use crate::schema::{self, Type};
 use crate::status::{ApiResult, StatusError, response_with};
-
-/// Number of `items` in the protobuf form of every list.
-const ITEMS: u32 = 2;
-/// Bytes of a list that are encoded at a time; a shorter list goes out in one piece, with its length known.
-const CHUNK: usize = 256 << 10;
 
 const TOO_OLD: &str = "The provided continue parameter is too old to display a consistent list result. You can start \
     a new list without the continue parameter, or use the continue token in this response to retrieve the remainder \
@@ -68,7 +62,7 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
         && served.is_stored()
         && let ObjectType::BuiltIn(ty) = resource.object
     {
-        return protobuf_list(resource, ty, &page.entries, &metadata);
+        return protobuf_list::respond(resource, ty, &page.entries, &metadata);
     }
     let head = |kind: &str, version: &str| {
         format!(r#"{{"kind":"{kind}","apiVersion":"{version}","metadata":{metadata},"items":["#).into_bytes()
@@ -107,33 +101,6 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
         return Ok(encoded(request, StatusCode::OK, whole.into()));
     }
     Ok(response_with(StatusCode::OK, "application/json", Chunks { first: Some(chunk.into()), items }.boxed_unsync()))
-}
-
-/// A list in protobuf. Objects that changed recently are encoded once, whatever the number of clients.
-fn protobuf_list(
-    resource: &Resource,
-    ty: &'static Type,
-    entries: &[Arc<Entry>],
-    metadata: &Value,
-) -> ApiResult<Response<Body>> {
-    let list_type = schema::kind(&resource.group, &resource.version, &resource.list_kind)
-        .ok_or_else(|| StatusError::internal(format!("no schema for {}", resource.list_kind)))?;
-    let head = |length: usize| encode::head(&resource.api_version(), &resource.list_kind, length);
-
-    // The head has the length of the items, and is written into the room before them. An object in protobuf takes up
-    // to three quarters of its JSON text.
-    let room = head(usize::MAX).len();
-    let mut body = Vec::with_capacity(room + entries.iter().map(|entry| entry.size() * 3 / 4).sum::<usize>());
-    body.resize(room, 0);
-    body.extend(encode::message(&json!({ "metadata": metadata }), list_type));
-    for entry in entries {
-        encode::bytes(ITEMS, &entry.protobuf(ty), &mut body);
-    }
-
-    let head = head(body.len() - room);
-    let start = room - head.len();
-    body[start..room].copy_from_slice(&head);
-    Ok(response_with(StatusCode::OK, PROTOBUF, full(Bytes::from(body).slice(start..))))
 }
 
 /// The objects that a list (or a deletion of a collection) is about.
@@ -248,10 +215,17 @@ async fn exact(listing: Listing<'_>, revision: i64, start: &[u8], left: Option<u
     if revision < request.cluster.stores.of(request.resource()).compacted.load(Ordering::Relaxed) {
         return from_store(listing, revision, start).await;
     }
-    match request.cache().select_at(revision, prefix.as_bytes(), start, listing.selection(left)) {
-        Some(snapshot) => Ok(snapshot),
-        None => from_store(listing, revision, start).await,
+    let Some(snapshot) = request.cache().select_at(revision, prefix.as_bytes(), start, listing.selection(left)) else {
+        return from_store(listing, revision, start).await;
+    };
+    if request.cache().has_changed_since(revision) {
+        // The store knows whether the state is compacted. No name is empty, so this range has no object to read.
+        let options = ListOptions { limit: 1, revision, start_key: None };
+        if request.cluster.store.list(format!("{prefix}/").into(), options).await.is_err() {
+            return from_store(listing, revision, start).await;
+        }
     }
+    Ok(snapshot)
 }
 
 async fn from_store(listing: Listing<'_>, revision: i64, start: &[u8]) -> ApiResult<Snapshot> {

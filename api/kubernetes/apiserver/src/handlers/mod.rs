@@ -18,6 +18,7 @@ mod metadata_repair;
 mod past_read;
 mod patch;
 mod prepare_update;
+mod protobuf_list;
 mod unsafe_delete;
 mod update;
 mod watch;

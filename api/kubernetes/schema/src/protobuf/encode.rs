@@ -44,7 +44,7 @@ pub fn message(value: &Value, ty: &'static Type) -> Vec<u8> {
 /// [`message`] for the JSON text of an object. `None` if the text is malformed.
 pub fn message_of_text(text: &[u8], ty: &'static Type) -> Option<Vec<u8>> {
     // Most of an object is `managedFields`, which stays JSON.
-    let mut raw = Vec::with_capacity(text.len() * 3 / 4);
+    let mut raw = Vec::with_capacity(text.len());
     transcode(text, ty, &mut raw).map(|()| raw)
 }
 

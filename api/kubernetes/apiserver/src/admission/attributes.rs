@@ -54,9 +54,11 @@ pub struct Attributes<'a> {
     pub dry_run: bool,
     /// Whether webhooks or policies had the chance to change the object after the built-in plugins.
     pub is_hooked: bool,
-    /// Whether the objects lack their `managedFields`. The handler has found no webhook or policy for the request,
-    /// and one that appears meanwhile does not run.
+    /// Whether the objects lack their `managedFields`. The handler has found no webhook or policy that needs their
+    /// tree, and one that appears meanwhile does not run.
     pub is_partial: bool,
+    /// The text of those that a new object lacks. Validating hooks get them.
+    pub entries: Option<String>,
     /// JSON text of the namespace object, looked up at first use. Empty if there is none.
     namespace_text: OnceLock<Bytes>,
     /// The text from the store, if the cache has none.
@@ -81,6 +83,7 @@ impl<'a> Attributes<'a> {
             dry_run,
             is_hooked: false,
             is_partial: false,
+            entries: None,
             namespace_text: OnceLock::new(),
             stored_namespace: OnceLock::new(),
         }

@@ -61,7 +61,7 @@ pub struct Step {
     resources: Resources,
     subresources: &'static [Option<Subresource>],
     pub(super) is_idle: fn(&Attributes<'_>) -> bool,
-    reads_entries: bool,
+    reads_entries: fn(&Attributes<'_>) -> bool,
     /// `None`: the step may read anything, or have effects.
     caches: Option<&'static [Cached]>,
     needs_only_outline: fn(&Attributes<'_>) -> bool,
@@ -83,7 +83,7 @@ impl Step {
             resources: &[],
             subresources: &[],
             is_idle: |_| false,
-            reads_entries: true,
+            reads_entries: |_| true,
             caches: None,
             needs_only_outline: |_| false,
         }
@@ -106,7 +106,12 @@ impl Step {
 
     /// Neither reads nor changes `managedFields`.
     pub fn ignores_entries(self) -> Step {
-        Step { reads_entries: false, ..self }
+        self.reads_entries_if(|_| false)
+    }
+
+    /// Needs `managedFields` in the trees only for some requests.
+    pub fn reads_entries_if(self, reads_entries: fn(&Attributes<'_>) -> bool) -> Step {
+        Step { reads_entries, ..self }
     }
 
     /// Reads nothing but the request, the objects without `managedFields`, and these caches. A pod from the same body
@@ -149,7 +154,6 @@ pub struct Chain {
     by_resource: FxHashMap<(&'static str, &'static str), StepSet>,
     of_other_resources: StepSet,
     by_cache: [StepSet; 8],
-    reading_entries: StepSet,
     reading_anything: StepSet,
 }
 
@@ -185,7 +189,6 @@ impl Chain {
             by_resource: steps.iter().flat_map(|step| step.resources).map(|name| (*name, of_resource(*name))).collect(),
             of_other_resources: set(&|step| step.resources.is_empty()),
             by_cache: std::array::from_fn(of_cache),
-            reading_entries: set(&|step| step.reads_entries),
             reading_anything: set(&|step| step.caches.is_none()),
             steps,
         }
@@ -257,7 +260,7 @@ impl<'a> Steps<'a> {
 
     /// Whether the objects need their `managedFields` in their trees.
     pub fn need_entries(&self, attributes: &Attributes<'_>) -> bool {
-        self.within(self.chain.reading_entries).any(|step| !(step.is_idle)(attributes))
+        self.clone().any(|step| (step.reads_entries)(attributes) && !(step.is_idle)(attributes))
     }
 
     /// A number that changes with everything that the steps read of the cluster. `None` if each request has to be

@@ -25,6 +25,11 @@ pub fn has_hooks(request: &ApiRequest<'_>, operation: Operation) -> bool {
     dynamic::is_concerned(&Attributes::new(request, operation, false))
 }
 
+/// Whether the validating phase has hooks. Only a creation has them without the tree of `managedFields`.
+pub(super) fn validates_with_hooks(attributes: &Attributes<'_>) -> bool {
+    (!attributes.is_partial || attributes.operation == Operation::Create) && dynamic::is_concerned(attributes)
+}
+
 fn runs_hooks(attributes: &Attributes<'_>) -> bool {
     !attributes.is_partial && !dynamic::is_idle(attributes.request)
 }
@@ -60,7 +65,7 @@ pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiR
 async fn run_mutating(attributes: &mut Attributes<'_>, object: &mut Cow<'_, Value>) -> ApiResult<()> {
     let steps = Steps::of(attributes);
     let has_hooks = runs_hooks(attributes);
-    if has_hooks || steps.read(Cached::Namespaces) {
+    if has_hooks || steps.read(Cached::Namespaces) || validates_with_hooks(attributes) {
         namespace::load(attributes).await?;
     }
 

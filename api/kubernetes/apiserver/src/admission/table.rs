@@ -10,8 +10,8 @@ use super::chain::Cached::{
 use super::chain::{Resources, Step, Table};
 use super::{
     Operation, Plugin, configured, dynamic, external_ips, images, limits, namespace, node_enrollment, node_identity,
-    node_restriction, node_selector, nodes, owners, pod_security, pods, priority, privileged, protection, quota,
-    runtime_class, service_account, signing, storage, toleration_restriction,
+    node_restriction, node_selector, nodes, owners, phases, pod_security, pods, priority, privileged, protection,
+    quota, runtime_class, service_account, signing, storage, toleration_restriction,
 };
 use crate::auth::enrollment;
 use crate::auth::node::node_of;
@@ -177,7 +177,9 @@ fn validating(cluster: &ClusterState) -> Vec<Step> {
             .reads(&[Namespaces]),
         // Validating policies and webhooks. The mutating ones run between the first two phases, and the row is idle
         // only if none of the four kinds has a rule for the request.
-        Step::when(true, run_hooks).idle_if(|attributes| attributes.is_partial || !dynamic::is_concerned(attributes)),
+        Step::when(true, run_hooks).idle_if(|attributes| !phases::validates_with_hooks(attributes)).reads_entries_if(
+            |attributes| attributes.operation != Operation::Create || dynamic::may_mutate(attributes),
+        ),
         Step::of(Plugin::ResourceQuota, charge).on(WRITE, ALL).under(STORED).ignores_entries().idle_if(quota::is_idle),
         Step::when(enrollment::is_enabled(cluster), enroll)
             .on(WRITE_OR_DELETE, NODES_AND_REQUESTS)

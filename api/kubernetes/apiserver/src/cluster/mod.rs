@@ -12,6 +12,6 @@ mod stores;
 pub mod system_fields;
 
 pub(crate) use core_resources::CoreResources;
-pub(crate) use objects::{CurrentObject, EntriesTest, WriteResult, serialize, serialize_apart};
+pub(crate) use objects::{CurrentObject, EntriesTest, WriteResult, serialize, serialize_apart, write_with_entries};
 pub(crate) use state::ClusterState;
 pub(crate) use stores::Backend;

@@ -131,7 +131,11 @@ pub(crate) fn serialize_apart(
     }
     let value = sorted(&value);
     let bytes = match entries {
-        Some(entries) => to_text_with(&value, entries),
+        Some(entries) => {
+            // The rest of most objects is less than twice as long as their entries.
+            let mut text = Vec::with_capacity(3 * entries.len() + 256);
+            write_with_entries(&value, entries, &mut text).map(|()| text)
+        }
         None => serde_json::to_vec(&value),
     };
     let bytes = bytes.map_err(StatusError::internal)?;
@@ -142,39 +146,37 @@ pub(crate) fn serialize_apart(
     Ok(bytes.into())
 }
 
-/// The text of an object, with `managedFields` at the place that the order of names gives them.
-fn to_text_with(object: &Value, entries: &str) -> serde_json::Result<Vec<u8>> {
+/// Appends an object, with `managedFields` at the place that the order of names gives them.
+pub(crate) fn write_with_entries(object: &Value, entries: &str, text: &mut Vec<u8>) -> serde_json::Result<()> {
     fn begin(name: &str, to: &mut Vec<u8>) -> serde_json::Result<()> {
         to.extend_from_slice(if to.last() == Some(&b'{') { b"" } else { b"," });
         serde_json::to_writer(&mut *to, name)?;
         to.push(b':');
         Ok(())
     }
-    // The rest of most objects is less than twice as long as their entries.
-    let mut text = Vec::with_capacity(3 * entries.len() + 256);
     text.push(b'{');
     for (name, member) in object.as_object().into_iter().flatten() {
-        begin(name, &mut text)?;
+        begin(name, text)?;
         let Some(metadata) = member.as_object().filter(|_| name == "metadata") else {
-            serde_json::to_writer(&mut text, member)?;
+            serde_json::to_writer(&mut *text, member)?;
             continue;
         };
         for is_after in [false, true] {
             if is_after {
-                begin("managedFields", &mut text)?;
+                begin("managedFields", text)?;
                 text.extend_from_slice(entries.as_bytes());
             } else {
                 text.push(b'{');
             }
             for (name, member) in metadata.iter().filter(|(name, _)| (name.as_str() > "managedFields") == is_after) {
-                begin(name, &mut text)?;
-                serde_json::to_writer(&mut text, member)?;
+                begin(name, text)?;
+                serde_json::to_writer(&mut *text, member)?;
             }
         }
         text.push(b'}');
     }
     text.push(b'}');
-    Ok(text)
+    Ok(())
 }
 
 impl ClusterState {

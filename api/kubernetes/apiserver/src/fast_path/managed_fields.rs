@@ -7,6 +7,7 @@ use kelson_wire::kube::timestamp;
 use serde_json::Value;
 
 use super::FastPath;
+use super::first_fields::{self, MAX_DEPTH, is_plain, write_member};
 use crate::admission::{Attributes, Operation, Steps};
 use crate::field_manager::compare::{Changes, compare};
 use crate::field_manager::managed::{MAX_UPDATERS, Manager};
@@ -15,9 +16,6 @@ use crate::field_manager::{FieldManager, SERVER_FIELDS, entries, keep_times, put
 use crate::json_scan;
 use crate::key_order::sorted;
 use crate::request::ApiRequest;
-
-/// Levels of written fields at most. Deeper ones may exceed the depth of a stored object.
-const MAX_DEPTH: usize = 64;
 
 /// Whether the entries can stay out of the trees of a write, as far as its resource and admission are concerned.
 pub(crate) fn stay_text(request: &ApiRequest<'_>, operation: Operation) -> bool {
@@ -40,9 +38,17 @@ pub(crate) fn record(
     request.fast_paths.count(FastPath::ManagedFields);
     let own = FieldManager::of(request);
     let old = live.map_or_else(|| Cow::Owned(own.empty_object()), Cow::Borrowed);
+    let now = timestamp::now();
+    if live.is_none()
+        && let Some(fields) = first_fields::of_object(&old, &sorted(new), own.ty, own.reset)
+        && let Some(text) = first_entries(&own, &fields, &now)
+    {
+        return (fields != "{}").then_some(text);
+    }
+
     let Changes { written, removed } = compare(&old, new, own.ty);
     let changes = Changes { written: own.without_reset(written), removed: own.without_reset(removed) };
-    if let Some(text) = rewrite(&own.manager, stored, changes, &timestamp::now()) {
+    if let Some(text) = rewrite(&own.manager, stored, changes, &now) {
         return (text != "[]").then_some(text);
     }
 
@@ -55,7 +61,8 @@ pub(crate) fn record(
 /// The entries of a new object, from the text of its `fieldsV1`. `None` where [`FieldManager::update`] is needed.
 pub(super) fn first_entries(own: &FieldManager<'_>, fields: &str, now: &str) -> Option<String> {
     let manager = Some(own.manager.name.as_str()).filter(|name| is_plain(name))?;
-    let entry = EntryText { fields: fields.into(), manager, applies: false, subresource: "", time: Some(now) };
+    let subresource = &own.manager.subresource;
+    let entry = EntryText { fields: fields.into(), manager, applies: false, subresource, time: Some(now) };
     Some(write_all(&[entry], &own.manager.api_version))
 }
 
@@ -153,11 +160,6 @@ impl<'a> EntryText<'a> {
         }
         to.push_str("\"}");
     }
-}
-
-/// Whether a string is not empty and needs no escape in JSON.
-fn is_plain(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\')
 }
 
 /// The entries after an update. `None` if they are in another form or version, repeat a manager, or may be merged.
@@ -263,22 +265,6 @@ fn unescaped(key: &str) -> Option<Cow<'_, str>> {
     } else {
         Some(key.into())
     }
-}
-
-/// Appends a path element with its set, and a comma.
-fn write_member(element: &str, set: &FieldSet, to: &mut String) {
-    if is_plain(element) {
-        to.extend(["\"", element, "\""]);
-    } else {
-        to.push_str(&serde_json::to_string(element).unwrap_or_default());
-    }
-    if !set.has_children() {
-        return to.push_str(":{},");
-    }
-    to.push_str(if set.is_member { r#":{".":{},"# } else { ":{" });
-    set.children().for_each(|(element, child)| write_member(element, child, to));
-    to.pop();
-    to.push_str("},");
 }
 
 #[cfg(test)]

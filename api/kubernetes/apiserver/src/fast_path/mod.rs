@@ -15,6 +15,7 @@
 
 pub(crate) mod binding;
 pub(crate) mod deletion;
+mod first_fields;
 pub(crate) mod flat_writes;
 pub(crate) mod managed_fields;
 pub(crate) mod repeated_pod;

@@ -65,15 +65,8 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
     let old = old.and_then(Value::as_object);
     let new = new.and_then(Value::as_object);
     let visit = |name: &str, before: Option<&Value>, now: Option<&Value>, found: &mut Changes| {
-        let member = ty.member(name).0;
-        let absent = member.is_null_when_absent().then_some(&Value::Null);
-        let below = match (before, now) {
-            (Some(_), Some(_)) => of_unequal(before, now, member),
-            _ => differences(before.or(old.and(absent)), now.or(new.and(absent)), member),
-        };
-        found.attach(|| field_element(name), below);
+        found.attach(|| field_element(name), of_member([old.is_some(), new.is_some()], before, now, ty.member(name).0));
     };
-    let is_scalar = |value: &Value| matches!(value, Value::Bool(_) | Value::Number(_) | Value::String(_));
     let pairs = side_by_side(old.into_iter().flatten(), new.into_iter().flatten());
     for (name, before, now) in pairs.filter(|(_, before, now)| before != now) {
         // Most written fields are scalars, whose type does not matter.
@@ -87,6 +80,20 @@ fn members(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &mu
     if let Some(only) = old.xor(new) {
         ty.null_fields().filter(|name| !only.contains_key(*name)).for_each(|name| visit(name, None, None, found));
     }
+}
+
+/// The differences in a member of the old and the new object, each of which may not exist.
+pub fn of_member(exists: [bool; 2], before: Option<&Value>, now: Option<&Value>, ty: TypeRef<'_>) -> Changes {
+    if before.is_some() && now.is_some() {
+        return of_unequal(before, now, ty);
+    }
+    let is_null = ty.is_null_when_absent();
+    let [old, new] = exists.map(|exists| (exists && is_null).then_some(&Value::Null));
+    differences(before.or(old), now.or(new), ty)
+}
+
+pub fn is_scalar(value: &Value) -> bool {
+    matches!(value, Value::Bool(_) | Value::Number(_) | Value::String(_))
 }
 
 /// An element of the old or the new list.
@@ -119,7 +126,7 @@ fn elements(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &m
 }
 
 /// The keys of two sorted maps in their order, with the value that each map has.
-fn side_by_side<'a, T: 'a>(
+pub fn side_by_side<'a, T: 'a>(
     left: impl Iterator<Item = (&'a String, &'a T)>,
     right: impl Iterator<Item = (&'a String, &'a T)>,
 ) -> impl Iterator<Item = (&'a String, Option<&'a T>, Option<&'a T>)> {

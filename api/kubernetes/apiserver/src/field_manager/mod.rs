@@ -34,4 +34,6 @@ pub(crate) use managed::{
 };
 pub(crate) use mutation::merge_configuration;
 pub(crate) use nulls::add_nulls;
+pub(crate) use reset::ResetFields;
+pub(crate) use typed::{Merge, TypeRef};
 pub(crate) use update::{FieldManager, SERVER_FIELDS, is_apply, record_bootstrap, record_own_status};

@@ -74,7 +74,7 @@ pub(crate) struct FieldManager<'a> {
     pub manager: Manager,
     pub(super) kind: &'a str,
     pub ty: TypeRef<'a>,
-    pub(super) reset: ResetFields,
+    pub reset: ResetFields,
     /// `None` if the kind has one version.
     pub(super) source: Option<VersionSource<'a>>,
 }

@@ -71,6 +71,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
     }
     let mut attributes = Attributes::create(request, &value, dry_run);
     attributes.is_partial = is_partial;
+    attributes.entries.clone_from(&entries);
     metadata_repair::mutate(&mut attributes, &mut value).await?;
     system_fields::stamp(resource, &mut value)?;
     if inherits_labels {

@@ -328,3 +328,17 @@ async fn a_webhook_is_not_called_with_an_object_that_could_not_be_converted() {
     assert_eq!(cluster.post("/apis/example.com/v1/things", thing).await.code, 500);
     assert_eq!(hook.operations(), [""; 0]);
 }
+
+#[tokio::test]
+async fn a_validating_webhook_sees_a_new_object_as_it_is_stored() {
+    for expression in ["object.metadata.name == 'a'", "has(object.metadata.managedFields)"] {
+        let cluster = Cluster::new().await;
+        let hook = Hook::start(|_| json!({"allowed": true})).await;
+        let conditions = json!({"matchConditions": [{"name": "c", "expression": expression}]});
+        hook.register(&cluster, "validating", &["configmaps"], conditions).await;
+        let mut made = cluster.post(MAPS, config_map("a")).await.ok();
+        made["metadata"].as_object_mut().unwrap().remove("resourceVersion");
+        assert!(made["metadata"]["managedFields"].is_array());
+        assert_eq!(hook.take_last()["object"], made, "{expression}");
+    }
+}

@@ -6,7 +6,7 @@ mod literals;
 
 use crate::cost::{self, Sizes};
 use crate::stack;
-use crate::syntax::{self, Expr, ExprKind, Issue};
+use crate::syntax::{self, Expr, ExprKind, Issue, Literal};
 use crate::types::Type;
 
 pub use checker::Declarations;
@@ -92,8 +92,52 @@ impl Checked {
         (fields.len() == self.tree.descendants().filter(|expr| is_variable(expr)).count()).then_some(fields)
     }
 
+    /// Whether the result can depend on the value at a path of fields below a variable. It cannot if each use of the
+    /// variable selects another field on the way there.
+    pub fn may_read(&self, variable: &str, path: &[&str]) -> bool {
+        let is_variable =
+            |expr: &Expr| matches!(&expr.kind, ExprKind::Name(name) if name.trim_start_matches('.') == variable);
+        let is_at = |expr: &Expr, depth: usize| {
+            let above = |expr, wanted: &&str| selection(expr).filter(|(_, field)| field == wanted).map(|found| found.0);
+            path[..depth].iter().rev().try_fold(expr, above).is_some_and(is_variable)
+        };
+        let leaves_path = |(operand, field): &(&Expr, &str)| {
+            path.iter().enumerate().any(|(depth, wanted)| field != wanted && is_at(operand, depth))
+        };
+        let harmless = self.tree.descendants().filter_map(selection).filter(leaves_path).count();
+        harmless < self.tree.descendants().filter(|expr| is_variable(expr)).count()
+    }
+
     /// What Kubernetes estimates that an evaluation costs at most, if each variable has these sizes.
     pub fn highest_cost(&self, sizes: &Sizes) -> u64 {
         stack::with_levels(self.tree.height, || cost::estimate(&self.tree, sizes)).unwrap_or(u64::MAX)
+    }
+}
+
+/// Operand and field of `a.b`, `a.?b` or `has(a.b)`.
+fn selection(expr: &Expr) -> Option<(&Expr, &str)> {
+    match &expr.kind {
+        ExprKind::Select(operand, field) | ExprKind::Has(operand, field) => Some((operand, field)),
+        ExprKind::Call(call) if call.function == "_?._" => match call.arguments.get(1)?.literal()? {
+            Literal::String(field) => Some((call.arguments.first()?, field)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_selections_of_other_fields_rule_out_a_path() {
+        let may_read = |source| Checked::new(source, &|_| None, Dialect::Stored).unwrap().may_read("o", &["m", "f"]);
+        for source in ["1", "p.m.f", "o.s.m.f", "has(o.m.n)", "o.?m.?n", "o.s.all(c, c.f) && 'a' in o.m.l"] {
+            assert!(!may_read(source), "{source}");
+        }
+        for source in ["o", "o.m", "o.m.f", "o.m.f.x", "has(o.m.f)", "o.m.?f", "o['m'].n", "o.s == o.m", "[o][0].s"] {
+            assert!(may_read(source), "{source}");
+        }
     }
 }

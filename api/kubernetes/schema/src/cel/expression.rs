@@ -43,6 +43,8 @@ pub struct Expression {
     pub is_transition: bool,
     /// The fields that it selects from `variables`; `None` if it may look at all of them.
     pub variables: Option<Vec<String>>,
+    /// Whether it may look at the `managedFields` of `object`.
+    pub reads_entries: bool,
 }
 
 impl Expression {
@@ -59,6 +61,7 @@ impl Expression {
                 has_mistakes: checked.has_mistakes,
                 is_transition: checked.uses("oldSelf"),
                 variables: checked.fields_of("variables"),
+                reads_entries: checked.may_read("object", &["metadata", "managedFields"]),
             })
         })
     }

@@ -46,6 +46,11 @@ impl MatchConditions {
         self.0.is_empty()
     }
 
+    /// Whether one of them may look at the `managedFields` of the object.
+    pub fn read_entries(&self) -> bool {
+        self.0.iter().any(|(_, condition)| condition.as_ref().is_ok_and(|condition| condition.reads_entries))
+    }
+
     /// Whether all conditions are true.
     ///
     /// # Errors

@@ -22,6 +22,6 @@ mod webhook;
 mod webhook_config;
 
 pub use hooks::CompiledHooks;
-pub use phases::{is_concerned, is_idle, mutate, validate};
+pub use phases::{is_concerned, is_idle, may_mutate, mutate, validate};
 pub use rounds::MutationRounds;
 pub use type_check::status as type_check;

@@ -34,6 +34,8 @@ pub struct Policy {
     pub bindings: Vec<Binding>,
     /// Whether it wants to see changes that others make after it.
     pub reinvoked: bool,
+    /// Whether an expression may look at the `managedFields` of the object.
+    pub reads_entries: bool,
 }
 
 impl Policy {
@@ -65,6 +67,7 @@ impl Policy {
             variables,
             conditions: MatchConditions::parse(&spec["matchConditions"]),
             spec: spec.clone(),
+            reads_entries: expressions.values().flatten().any(|expression| expression.reads_entries),
             expressions,
             bindings: bindings.collect(),
             reinvoked: spec["reinvocationPolicy"] == "IfNeeded",

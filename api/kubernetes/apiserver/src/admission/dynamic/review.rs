@@ -1,30 +1,36 @@
 //! AdmissionRequests: a request as webhooks and expressions see it.
 
-use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::super::Attributes;
+use crate::cluster::write_with_entries;
 use crate::registry::Served;
 
-/// An `AdmissionReview` for a webhook.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Review<'a> {
-    pub kind: &'static str,
-    pub api_version: String,
-    pub request: ReviewRequest<'a>,
-}
+/// Bytes of a review with a small object.
+const USUAL_REVIEW: usize = 2 << 10;
 
-/// An `AdmissionRequest` with its objects.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-pub struct ReviewRequest<'a> {
-    pub uid: &'a str,
-    /// The result of [`request`].
-    #[serde(flatten)]
-    pub members: &'a Value,
-    pub object: &'a Value,
-    pub old_object: &'a Value,
+/// The text of an `AdmissionReview` in a `version` of its group. `request` is the result of [`request`], and `entries`
+/// are `managedFields` that the object lacks.
+pub fn text(
+    (version, uid): (&str, &str),
+    request: &Value,
+    (object, entries): (&Value, Option<&str>),
+    old: &Value,
+) -> serde_json::Result<Vec<u8>> {
+    let mut text = Vec::with_capacity(USUAL_REVIEW + 3 * entries.map_or(0, str::len));
+    text.extend(format!(r#"{{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/{version}","request":"#).bytes());
+    serde_json::to_writer(&mut text, request)?;
+    // The request gets further members.
+    text.pop();
+    text.extend(format!(r#","uid":"{uid}","object":"#).bytes());
+    match entries {
+        Some(entries) => write_with_entries(object, entries, &mut text)?,
+        None => serde_json::to_writer(&mut text, object)?,
+    }
+    text.extend_from_slice(br#","oldObject":"#);
+    serde_json::to_writer(&mut text, old)?;
+    text.extend_from_slice(b"}}");
+    Ok(text)
 }
 
 /// Group, version and kind of what a request has as its object.

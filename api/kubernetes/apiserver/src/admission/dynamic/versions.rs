@@ -17,6 +17,8 @@ pub struct Versioned<'a> {
     /// The object and the one that it replaces. Null where there is none.
     pub object: Cow<'a, Value>,
     pub old: Cow<'a, Value>,
+    /// See [`Versions::entries`].
+    pub entries: Option<&'a str>,
     /// The `AdmissionRequest` without these objects.
     pub request: Value,
 }
@@ -26,6 +28,8 @@ pub struct Versions<'a> {
     attributes: &'a Attributes<'a>,
     /// `None` for a deletion.
     pub object: Option<&'a Value>,
+    /// The text of the object's `managedFields`, if its tree lacks them.
+    pub entries: Option<&'a str>,
     made: Vec<Arc<Versioned<'a>>>,
 }
 
@@ -114,7 +118,7 @@ pub fn take(
 
 impl<'a> Versions<'a> {
     pub fn new(attributes: &'a Attributes<'a>, object: Option<&'a Value>) -> Versions<'a> {
-        Versions { attributes, object, made: Vec::new() }
+        Versions { attributes, object, entries: None, made: Vec::new() }
     }
 
     /// The request as `served` has it.
@@ -129,6 +133,7 @@ impl<'a> Versions<'a> {
             served: served.clone(),
             object: present_or_null(self.attributes, served, self.object)?,
             old: present_or_null(self.attributes, served, self.attributes.old)?,
+            entries: self.entries,
             request: review::request(self.attributes, served),
         });
         self.made.push(version.clone());

@@ -9,13 +9,12 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::super::{Attributes, Operation};
-use super::MutationRounds;
 use super::answer::{self, Verdict};
 use super::expressions::{MATCH_BUDGET, RequestVariables, Variables};
 use super::request_variables::Authorizers;
-use super::review::{Review, ReviewRequest};
 use super::versions::{Versioned, Versions, take};
 use super::webhook_config::Webhook;
+use super::{MutationRounds, review};
 use crate::outbound::CallError;
 use crate::patch;
 use crate::registry::Served;
@@ -68,10 +67,7 @@ impl Webhook {
         let target = &target.with_credentials(users);
         let _wait = crate::request::waits::Wait::begin();
         let uid = uuid::Uuid::new_v4().to_string();
-        let request =
-            ReviewRequest { uid: &uid, members: &shown.request, object: &shown.object, old_object: &shown.old };
-        let review = Review { kind: "AdmissionReview", api_version: format!("admission.k8s.io/{version}"), request };
-        let review = serde_json::to_vec(&review)
+        let review = review::text((version, &uid), &shown.request, (&shown.object, shown.entries), &shown.old)
             .map_err(|error| Refusal::Failed(format!("could not create admission objects: {error}")))?;
         let outbound = &attributes.request.cluster.outbound;
         // The webhook learns how long the request can still wait, rounded up to seconds.

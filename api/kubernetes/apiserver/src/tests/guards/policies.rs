@@ -106,3 +106,19 @@ async fn a_failing_mutation_follows_the_failure_policy() {
     let refused = cluster.post(MAPS, config_map("b")).await;
     assert_eq!((refused.code.as_u16(), &refused.body["reason"]), (403, &json!("Invalid")));
 }
+
+#[tokio::test]
+async fn a_policy_sees_the_entries_of_a_new_object_however_it_reads_them() {
+    for expression in [
+        "!has(object.metadata.managedFields)",
+        "!object.?metadata.?managedFields.hasValue()",
+        "!('managedFields' in object.metadata)",
+        "object.metadata.name == 'x' || object['metadata'].all(key, key != 'managedFields')",
+        "[object].all(own, !has(own.metadata.managedFields))",
+        "!has(dyn(.object).metadata.managedFields)",
+    ] {
+        let cluster = Cluster::new().await;
+        demand(&cluster, "configmaps", expression).await;
+        cluster.post(MAPS, config_map("a")).await.fails_with(422, "failed expression");
+    }
+}

@@ -12,7 +12,6 @@ use futures_util::FutureExt;
 use kelson_common::shell_words::quote_path;
 use kelson_common::umask;
 use kelson_embedded::{ClusterSettings, EmbeddedCluster, MAX_NODES, StoreServer};
-use kelson_etcd::ServerOptions;
 use kelson_install::LocalNode;
 use kelson_kube::{FeatureGates, KubernetesVersion};
 use kelson_kubectl::{kubeconfig, wait_for_default_namespace};
@@ -106,7 +105,7 @@ pub async fn run(options: DevOptions) -> Result<()> {
     folder.make_private(PRIVATE)?;
     logs::local::open(folder.path()).context("cannot write the log file of the data dir")?;
     let data = if options.ephemeral { Data::Memory } else { Data::Dir(folder.path().to_path_buf()) };
-    let store = StoreServer::start(data, etcd_listener, ServerOptions::default()).await?;
+    let store = StoreServer::start(data, etcd_listener, StoreServer::options_for(options.nodes)).await?;
 
     let version = match options.kubernetes_version {
         Some(version) => version,

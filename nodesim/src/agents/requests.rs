@@ -8,8 +8,8 @@ use super::{Agents, Call, Request};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
 use crate::digest::mix;
-use crate::node::Mode;
 use crate::node::lease::LeaseObject;
+use crate::node::{Mode, object_of};
 use crate::pod::status;
 use crate::status_digest::StatusDigest;
 
@@ -57,7 +57,7 @@ impl Agents {
         let patch = match repair {
             Some(repair) => repair.patch(node.status(&self.settings, images, now)),
             None if node.ready && now > node.booted + self.runtime.timings.heartbeat / 4 => node.heartbeat(images, now),
-            None => serde_json::json!({"status": node.status(&self.settings, images, now)}),
+            None => object_of([("status", node.status(&self.settings, images, now))]),
         };
         Some(Request::NodeStatus { name: node.name.clone(), patch })
     }

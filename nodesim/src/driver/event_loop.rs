@@ -66,7 +66,9 @@ impl SimulatorState {
             let call = {
                 let mut core = self.core.lock();
                 let now = core.catch_up(&self.clock);
-                let Some(call) = contain(|| core.agents.next_call(now)) else { continue };
+                let Some(call) = contain(|| if core.has_ended { None } else { core.agents.next_call(now) }) else {
+                    continue;
+                };
                 if call.is_none() {
                     core.callers -= 1;
                 }

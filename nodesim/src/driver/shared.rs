@@ -85,6 +85,8 @@ pub(crate) struct LockedState {
     pub(super) reached: Millis,
     /// Whether an advance may pass the loop's deadline. That timer can outlast the advance that set it.
     pub(super) skips_heartbeats: bool,
+    /// Whether the simulator has ended. Callers then leave the rest of the queue.
+    pub(super) has_ended: bool,
 }
 
 impl LockedState {

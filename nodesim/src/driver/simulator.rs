@@ -63,7 +63,7 @@ impl Simulator {
         let agents = Agents::new(&config, &sizes, port, clock.now());
         let recorder = Recorder::new(client.clone(), "kubelet", config.events_per_second);
         let shared = Arc::new(SimulatorState {
-            core: Mutex::new(LockedState { agents, callers: 0, reached: 0, skips_heartbeats: false }),
+            core: Mutex::new(LockedState { agents, callers: 0, reached: 0, skips_heartbeats: false, has_ended: false }),
             clock,
             client,
             node_connections: OnceLock::new(),
@@ -145,6 +145,7 @@ impl Simulator {
             }
             tasks.shutdown().await;
             shared.source_watches.lock().abort_all();
+            shared.core.lock().has_ended = true;
             let end = Instant::now() + DRAIN_TIMEOUT;
             while shared.core.lock().callers > 0 && Instant::now() < end {
                 let _ = tokio::time::timeout(Duration::from_millis(20), shared.wake.notified()).await;

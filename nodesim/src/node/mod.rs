@@ -340,14 +340,15 @@ impl Node {
         let mut node = json!({
             "apiVersion": "v1",
             "kind": "Node",
-            "metadata": {"name": &*self.name, "labels": labels},
+            "metadata": {"name": &*self.name},
             "spec": {
                 "podCIDR": cidr,
                 "podCIDRs": [cidr],
                 "providerID": format!("azure:///subscriptions/simulated/resourceGroups/kelson/providers/Microsoft.Compute/virtualMachines/{}", self.name),
             },
-            "status": self.status(settings, images, now),
         });
+        *api::Node::of_mut(&mut node).status_mut() = self.status(settings, images, now).into();
+        *api::Node::of_mut(&mut node).metadata_mut().labels_mut() = Value::Object(labels).into();
         if !self.class.taints.is_empty() {
             *api::Node::of_mut(&mut node).spec_mut().taints_mut() = json!(self.class.taints).into();
         }
@@ -371,20 +372,21 @@ impl Node {
             Value::Object(amounts)
         };
         let port = if settings.port == 0 { json!({}) } else { json!({"kubeletEndpoint": {"Port": settings.port}}) };
-        let mut status = json!({
-            "capacity": amounts(self.size.vcpus.to_string(), capacity.memory, capacity.storage),
-            "allocatable": amounts(format!("{}m", allocatable.cpu), allocatable.memory, allocatable.storage),
-            "conditions": self.conditions(now),
-            "addresses": [
-                {"type": "InternalIP", "address": &*settings.address},
-                {"type": "Hostname", "address": &*self.name},
-            ],
-            "daemonEndpoints": port,
-            "nodeInfo": self.info(settings),
-            "images": self.image_list(images, now),
+        let addresses = json!([
+            {"type": "InternalIP", "address": &*settings.address},
+            {"type": "Hostname", "address": &*self.name},
+        ]);
+        let mut status = object_of([
+            ("addresses", addresses),
+            ("allocatable", amounts(format!("{}m", allocatable.cpu), allocatable.memory, allocatable.storage)),
+            ("capacity", amounts(self.size.vcpus.to_string(), capacity.memory, capacity.storage)),
+            ("conditions", self.conditions(now)),
+            ("daemonEndpoints", port),
             // Admission lets a pod's ordinary init container be resized only on a node that declares it.
-            "declaredFeatures": (!self.features.is_empty()).then_some(&*self.features),
-        });
+            ("declaredFeatures", json!((!self.features.is_empty()).then_some(&*self.features))),
+            ("images", self.image_list(images, now)),
+            ("nodeInfo", self.info(settings)),
+        ]);
         if self.volumes.is_reported {
             *NodeStatus::of_mut(&mut status).volumes_in_use_mut() = json!(self.volumes.in_use()).into();
         }
@@ -393,18 +395,19 @@ impl Node {
 
     /// Returns the fields of the status that change with each heartbeat.
     pub fn heartbeat(&self, images: &Images, now: Millis) -> Value {
-        let mut status = json!({"conditions": self.conditions(now), "images": self.image_list(images, now)});
+        let mut status = object_of([("conditions", self.conditions(now)), ("images", self.image_list(images, now))]);
         if self.volumes.is_reported {
             *NodeStatus::of_mut(&mut status).volumes_in_use_mut() = json!(self.volumes.in_use()).into();
         }
-        json!({ "status": status })
+        object_of([("status", status)])
     }
 
     fn conditions(&self, now: Millis) -> Value {
+        let heartbeat = format_time(now);
         let condition = |kind: &str, status: &str, reason: &str, message: &str, since: Millis| {
             json!({
                 "type": kind, "status": status, "reason": reason, "message": message,
-                "lastHeartbeatTime": format_time(now),
+                "lastHeartbeatTime": heartbeat,
                 "lastTransitionTime": format_time(since),
             })
         };
@@ -416,7 +419,7 @@ impl Node {
         let ready = "kubelet is posting ready status";
         let of_memory = |status, reason, message| condition("MemoryPressure", status, reason, message, memory_since);
         let of_disk = |status, reason, message| condition("DiskPressure", status, reason, message, disk_since);
-        json!([
+        Value::Array(vec![
             match memory.is_reported() {
                 true => of_memory("True", "KubeletHasInsufficientMemory", "kubelet has insufficient memory available"),
                 false => of_memory("False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
@@ -430,7 +433,7 @@ impl Node {
                 "False",
                 "KubeletHasSufficientPID",
                 "kubelet has sufficient PID available",
-                pids_since
+                pids_since,
             ),
             match self.has_network() {
                 true => condition("Ready", "True", "KubeletReady", ready, ready_since),
@@ -464,6 +467,11 @@ impl Node {
         list.map(|name| json!({"names": [crate::plan::image::normalized(name)], "sizeBytes": crate::plan::image::size_bytes(name)}))
             .collect()
     }
+}
+
+/// An object of values that are moved into it. `json!` would copy each of them.
+pub(crate) fn object_of<const N: usize>(members: [(&str, Value); N]) -> Value {
+    members.into_iter().collect()
 }
 
 /// Formats a time as an API timestamp.

@@ -21,6 +21,11 @@ use crate::store::StoreServer;
 
 /// Most simulated nodes of a cluster.
 pub const MAX_NODES: u32 = 1_000_000;
+/// Nodes for each further write at a time, and the most of these.
+const NODES_PER_CALL: usize = 500;
+const MAX_FURTHER_CALLS: usize = 200;
+/// Workers that the node lifecycle controller has by default.
+const MIN_LIFECYCLE_WORKERS: usize = 8;
 /// Time between two counts of the Ready nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -59,11 +64,14 @@ impl EmbeddedCluster {
         let version = KubernetesVersion::of_cluster(&*store.local, Some(settings.version)).await?;
         let usual_gates = FeatureGates::new(version.minor, &[].into())?;
 
-        let config = (settings.api_server)(kelson_kube::Config {
+        let mut config = (settings.api_server)(kelson_kube::Config {
             version: version.numbers(),
             features: usual_gates,
             ..components::gateway_config(&certificates, advertise)?
         });
+        if config.max_writes == kelson_kube::Config::default().max_writes {
+            config.max_writes += 2 * further_calls(settings.nodes);
+        }
         let kubelet_gates = standalone::kubelet_gates(config.features);
         let interceptor = NodeTokens::around(ChaosInterceptor::alone());
         let gateway =
@@ -121,12 +129,22 @@ fn client_of(gateway: &Gateway, name: &str) -> Client {
     Client::new(gateway.transport(User::new(name, &["system:authenticated"])), name).without_managed_fields()
 }
 
-/// The controllers wait longer for nodes that renew their leases less often.
+/// Further writes at a time that the nodes may make, and the controller that removes their first taints. A write of a
+/// large cluster takes several milliseconds, and the usual number of them would leave the cores waiting for the disk.
+fn further_calls(nodes: u32) -> usize {
+    (nodes as usize / NODES_PER_CALL).min(MAX_FURTHER_CALLS)
+}
+
+/// The controllers wait longer for nodes that renew their leases less often, and scan them less often.
 fn controllers_config(nodes: u32, certificates: &Certificates) -> Result<kelson_controllers::Config> {
     let mut config = components::controllers_config(certificates)?;
     let lease_interval = components::lease_interval(nodes);
     config.node_monitor_grace_period = config.node_monitor_grace_period.max(5 * lease_interval);
     config.node_monitor_period = config.node_monitor_period.max(lease_interval / 2);
+    config.pod_gc_period = config.pod_gc_period.max(lease_interval);
+    if further_calls(nodes) > MIN_LIFECYCLE_WORKERS {
+        config.workers.insert("node-lifecycle-controller".into(), further_calls(nodes));
+    }
     Ok(config)
 }
 
@@ -135,6 +153,7 @@ fn node_config(nodes: u32, certificates: &Certificates) -> Result<kelson_nodesim
     let lease = u64::try_from(components::lease_interval(nodes).as_millis())?;
     config.timings.heartbeat *= lease.div_ceil(config.timings.lease);
     config.timings.lease = lease;
+    config.concurrency += further_calls(nodes);
     Ok(config)
 }
 

@@ -9,9 +9,10 @@ use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_raft::{Config, Data, Node};
 use tokio::net::TcpListener;
 
-/// Quota of a store on disk: the largest that etcd recommends. A million nodes and pods need more than the default of
-/// 2 GiB.
+/// Least quota of a store on disk: the largest that etcd recommends.
 const QUOTA_BYTES: i64 = 8 << 30;
+/// Quota for a simulated node with its lease and one pod, and their history.
+const QUOTA_PER_NODE: i64 = 32 << 10;
 /// The store shares the cores with its clients, so under load it gains more from fewer syncs than from 2 ms of latency.
 const MAX_BATCH_INTERVAL: Duration = Duration::from_millis(3);
 
@@ -26,13 +27,18 @@ pub struct StoreServer {
 }
 
 impl StoreServer {
-    /// Opens the data, and serves etcd's API on `listener` to the user of this process. The kind of data decides
-    /// the quota.
+    /// The options of the store of a cluster with so many simulated nodes.
+    pub fn options_for(nodes: u32) -> ServerOptions {
+        ServerOptions { quota_bytes: i64::from(nodes) * QUOTA_PER_NODE, ..ServerOptions::default() }
+    }
+
+    /// Opens the data, and serves etcd's API on `listener` to the user of this process. `options` can only raise the
+    /// quota of data on disk.
     pub async fn start(data: Data, listener: Option<TcpListener>, options: ServerOptions) -> Result<StoreServer> {
         let address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
         let url = address.map(|address| format!("http://{address}"));
         // Zero is the default quota.
-        let quota_bytes = if matches!(data, Data::Memory) { 0 } else { QUOTA_BYTES };
+        let quota_bytes = if matches!(data, Data::Memory) { 0 } else { QUOTA_BYTES.max(options.quota_bytes) };
         let options = ServerOptions { quota_bytes, ..options };
 
         let client_urls = url.iter().cloned().collect();

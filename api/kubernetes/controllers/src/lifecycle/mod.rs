@@ -45,8 +45,9 @@ pub(crate) fn add_controllers(startup: &mut Startup<'_>) {
     let shared = startup.shared.clone();
     if let Some(context) = startup.context("node-lifecycle-controller") {
         let nodes = Nodes::new(&context);
+        let workers = startup.workers("node-lifecycle-controller", WORKERS);
         startup.add_tasks(reads!(shared: pods nodes leases), move |tasks, shutdown| {
-            start(nodes.clone(), WORKERS, tasks, shutdown);
+            start(nodes.clone(), workers, tasks, shutdown);
             spawn_supervised("node monitor", tasks, shutdown, move || nodes.clone().monitor());
         });
     }

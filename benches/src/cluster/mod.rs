@@ -30,6 +30,9 @@ pub struct ClusterBench {
     /// Pods that are placed one after another for the latency of one.
     #[arg(long, default_value_t = 2_000, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     singles: u32,
+    /// The kelson of a rollout [default: this program].
+    #[arg(long, value_name = "BINARY")]
+    server: Option<std::path::PathBuf>,
     /// Parent of the data directory, on the disk to be measured [default: the directory for temporary files].
     #[arg(long, value_name = "DIR")]
     dir: Option<std::path::PathBuf>,
@@ -68,6 +71,7 @@ pub async fn run(options: ClusterBench, node_prefix: &str, start_api: StartApi) 
     let rollout = rollout::run(&options, node_prefix);
     let scheduling = scheduling::run(&options, start_api);
     match (options.workload, options.output) {
+        (Workload::Scheduling, _) if options.server.is_some() => bail!("--server needs --workload rollout"),
         (Workload::Rollout, Format::Svg) => bail!("-o svg draws --workload scheduling alone"),
         (Workload::Rollout, Format::Json) => println!("{}", to_string_pretty(&rollout.await?)?),
         (Workload::Rollout, Format::Table) => println!("{}", rollout.await?.table()),

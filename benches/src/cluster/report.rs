@@ -102,6 +102,9 @@ pub struct Report {
     pub pods: u32,
     pub ready_seconds: f64,
     pub ready_cpu_seconds: f64,
+    /// From the start until the last node has lost its first taint.
+    pub untainted_seconds: f64,
+    pub cpu_milliseconds_per_node: f64,
     pub idle_cores: f64,
     pub idle_rss_bytes: u64,
     pub rollout_seconds: f64,
@@ -124,6 +127,8 @@ impl Report {
             [
                 ("every node Ready after", format!("{:.1} s", self.ready_seconds)),
                 ("… for CPU time of", format!("{:.1} s", self.ready_cpu_seconds)),
+                ("every node takes pods after", format!("{:.1} s", self.untainted_seconds)),
+                ("CPU time per node until then", format!("{:.2} ms", self.cpu_milliseconds_per_node)),
                 ("idle CPU", format!("{:.3} cores", self.idle_cores)),
                 ("idle memory (RSS)", mib(self.idle_rss_bytes)),
                 ("apply to all Running", format!("{:.1} s", self.rollout_seconds)),

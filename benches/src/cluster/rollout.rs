@@ -31,8 +31,9 @@ fn deadline(count: u32) -> Duration {
 
 /// Longest latency that the histograms hold, in microseconds.
 const LONGEST: u64 = 3_600_000_000;
-/// What a list of all pods is repeated for a steady figure.
+/// Repetitions of the list of all pods for a steady figure, and the pods that they have together at most.
 const LISTS: u32 = 3;
+const LISTED_PODS: u32 = 100_000;
 /// Objects in each response that kubectl asks for.
 const KUBECTL_PAGE: usize = 500;
 
@@ -69,10 +70,10 @@ struct Server {
 }
 
 impl Server {
-    async fn start(nodes: u32, folder: &Path) -> Result<Server> {
+    async fn start(program: &Path, nodes: u32, folder: &Path) -> Result<Server> {
         let began = Instant::now();
         let data = folder.join("data");
-        let mut child = Command::new(std::env::current_exe()?)
+        let mut child = Command::new(program)
             .args(["dev", "--client-listen", "127.0.0.1:0", "--api-listen", "127.0.0.1:0", "--nodes"])
             .arg(nodes.to_string())
             .arg("--data-dir")
@@ -118,7 +119,9 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
     bar.set_style(ProgressStyle::with_template("{msg:24} [{bar:40}] {pos}/{len} {elapsed}")?.progress_chars("=> "));
     bar.set_message(format!("starting {} nodes", options.nodes));
     bar.enable_steady_tick(Duration::from_millis(200));
-    let server = Server::start(options.nodes, folder.path()).await?;
+    let program = options.server.clone().map_or_else(std::env::current_exe, Ok)?;
+    let began = Instant::now();
+    let server = Server::start(&program, options.nodes, folder.path()).await?;
     let started = usage(server.pid)?;
 
     // The controllers remove the first taints in the order of the nodes, which takes longer than their start.
@@ -126,6 +129,7 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
     let untainted = crate::load::until_node_takes_pods(&server.client, &last);
     tokio::time::timeout(deadline(options.nodes), untainted).await.context("the nodes keep their first taint")??;
     let settled = usage(server.pid)?;
+    let untainted_seconds = began.elapsed().as_secs_f64();
 
     bar.set_message("idle");
     tokio::time::sleep(Duration::from_secs(u64::from(options.idle))).await;
@@ -134,7 +138,7 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
     bar.set_message("rollout");
     let rollout = roll_out(&server, options.pods, &bar).await?;
     let loaded = usage(server.pid)?;
-    let list_cpu_seconds = list_cost(&server).await?;
+    let list_cpu_seconds = list_cost(&server, (LISTED_PODS / options.pods).clamp(1, LISTS)).await?;
     bar.finish_and_clear();
 
     let report = Report {
@@ -142,6 +146,8 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
         pods: options.pods,
         ready_seconds: server.ready_seconds,
         ready_cpu_seconds: started.cpu_seconds,
+        untainted_seconds,
+        cpu_milliseconds_per_node: settled.cpu_seconds * 1e3 / f64::from(options.nodes),
         idle_cores: (idle.cpu_seconds - settled.cpu_seconds) / f64::from(options.idle),
         idle_rss_bytes: idle.rss_bytes,
         rollout_seconds: rollout.seconds,
@@ -219,13 +225,13 @@ async fn roll_out(server: &Server, pods: u32, bar: &ProgressBar) -> Result<Rollo
 }
 
 /// Server CPU of one `kubectl get pods -A`: a Table of every pod, in pages.
-async fn list_cost(server: &Server) -> Result<f64> {
+async fn list_cost(server: &Server, lists: u32) -> Result<f64> {
     #[derive(Deserialize)]
     struct Table {
         metadata: ListMeta,
     }
     let before = usage(server.pid)?;
-    for _ in 0..LISTS {
+    for _ in 0..lists {
         let mut page = ListParams { limit: KUBECTL_PAGE, ..ListParams::default() };
         loop {
             let table = server.client.table_page(&Gvr::PODS, "", &page).await?;
@@ -235,5 +241,5 @@ async fn list_cost(server: &Server) -> Result<f64> {
             }
         }
     }
-    Ok((usage(server.pid)?.cpu_seconds - before.cpu_seconds) / f64::from(LISTS))
+    Ok((usage(server.pid)?.cpu_seconds - before.cpu_seconds) / f64::from(lists))
 }

@@ -300,14 +300,15 @@ impl Cache {
         self.select_with(&self.state.read(), Vec::new(), prefix, start, selection)
     }
 
-    /// [`Cache::select`] as of `revision`, if the ring has all later events.
+    /// [`Cache::select`] as of `revision`, if the ring has all later events and they are not too many to undo.
     pub fn select_at(&self, revision: i64, prefix: &[u8], start: &[u8], selection: Selection<'_>) -> Option<Snapshot> {
         let state = self.state.read();
-        if !(state.oldest..=state.revision).contains(&revision) {
+        let cursor = state.ring.after(revision);
+        if !(state.oldest..=state.revision).contains(&revision) || state.ring.end() - cursor > ring::MAX_EVENTS as u64 {
             return None;
         }
         let is_inside = |key: &[u8]| key.starts_with(prefix) && key >= start;
-        let later = state.ring.read(state.ring.after(revision), usize::MAX)?;
+        let later = state.ring.read(cursor, usize::MAX)?;
         let replaced = past::replaced(later.filter(|event| is_inside(&event.entry.key)));
         Some(Snapshot { revision, ..self.select_with(&state, replaced, prefix, start, selection) })
     }
@@ -569,7 +570,7 @@ impl State {
 
     fn publish(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
         let cursor = self.ring.end();
-        self.ring.push(event.clone(), dropped);
+        self.ring.push(event.clone(), self.objects.len(), dropped);
         if let Some(dropped) = dropped.last() {
             // The ring may have been cleared since that event was dropped.
             self.oldest = self.oldest.max(dropped.revision);

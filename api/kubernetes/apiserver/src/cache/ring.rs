@@ -16,6 +16,9 @@ use super::turns::Turns;
 pub const MAX_EVENTS: usize = 16_384;
 /// Bytes of encoded events kept in a ring or an inbox, whatever their number. Compression does not count.
 pub const MAX_BYTES: usize = 32 << 20;
+/// Objects beyond which both bounds of a ring grow in proportion. A watcher that lists again needs time for each
+/// object, and would list for ever if the ring turned over meanwhile.
+const USUAL_OBJECTS: usize = 50_000;
 /// Age at which an event is dropped, so that a steady load has a steady history. kube-apiserver keeps at least 75 s.
 const MAX_AGE: Duration = Duration::from_secs(300);
 /// Events kept whatever their age, as in kube-apiserver.
@@ -53,8 +56,8 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Appends an event, and moves those that had to go to `dropped`.
-    pub fn push(&mut self, event: Arc<Event>, dropped: &mut Vec<Arc<Event>>) {
+    /// Appends an event of a resource with so many `objects`, and moves those that had to go to `dropped`.
+    pub fn push(&mut self, event: Arc<Event>, objects: usize, dropped: &mut Vec<Arc<Event>>) {
         self.bytes += event.entry.size();
         self.appended = (self.appended.0 + 1, self.appended.1 + event.entry.size());
         if self.appended.0 >= MAX_EVENTS / 4 || self.appended.1 >= MAX_BYTES / 4 {
@@ -64,7 +67,7 @@ impl Ring {
         }
         let now = event.arrived;
         self.events.push_back(event);
-        while self.must_drop_oldest(now) {
+        while self.must_drop_oldest(now, objects) {
             let Some(event) = self.events.pop_front() else { break };
             self.bytes -= event.entry.size();
             self.first += 1;
@@ -72,10 +75,11 @@ impl Ring {
         }
     }
 
-    fn must_drop_oldest(&self, now: Instant) -> bool {
+    fn must_drop_oldest(&self, now: Instant, objects: usize) -> bool {
         let count = self.events.len();
-        count > MAX_EVENTS
-            || (count > 1 && self.bytes > MAX_BYTES)
+        let bound = |usual: usize| usual.saturating_mul(objects.max(USUAL_OBJECTS)) / USUAL_OBJECTS;
+        count > bound(MAX_EVENTS)
+            || (count > 1 && self.bytes > bound(MAX_BYTES))
             || (count > MIN_EVENTS && now.saturating_duration_since(self.events[0].arrived) > MAX_AGE)
     }
 
@@ -152,6 +156,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_history_grows_with_a_large_collection() {
+        let event = Arc::new(event());
+        let mut ring = Ring::default();
+        let mut kept = |objects| {
+            (0..4 * MAX_EVENTS).for_each(|_| ring.push(event.clone(), objects, &mut Vec::new()));
+            ring.events.len()
+        };
+        assert_eq!(
+            [1, USUAL_OBJECTS, 3 * USUAL_OBJECTS, 1].map(&mut kept),
+            [1, 1, 3, 1].map(|times| times * MAX_EVENTS)
+        );
+    }
+
+    #[test]
     fn a_steady_load_has_a_steady_history() {
         let first = event();
         for (period, kept) in [(1, MAX_AGE.as_secs() as usize + 1), (3_600, MIN_EVENTS)] {
@@ -159,7 +177,7 @@ mod tests {
             let mut dropped = Vec::new();
             for number in 0..1_000 {
                 let arrived = first.arrived + Duration::from_secs(number * period);
-                ring.push(Arc::new(Event { arrived, ..first.clone() }), &mut dropped);
+                ring.push(Arc::new(Event { arrived, ..first.clone() }), 1, &mut dropped);
             }
             assert_eq!((ring.events.len(), dropped.len()), (kept, 1_000 - kept));
         }

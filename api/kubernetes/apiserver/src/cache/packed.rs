@@ -9,6 +9,8 @@ use bytes::Bytes;
 use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use rustc_hash::{FxHashMap, FxHasher};
 
+use super::aligned;
+
 /// Maximum length of a text in bytes. A match can be 64 KiB back, so all of the dictionary is in reach. Selectors
 /// unpack whole texts.
 const MAX_TEXT: usize = 32 << 10;
@@ -97,7 +99,8 @@ impl Dictionaries {
         if dictionary.failures > MAX_FAILURES && !dictionary.failures.is_multiple_of(SAMPLE) {
             return None;
         }
-        let compressed = compress_with_dict(text, &dictionary.text);
+        let compressed = aligned::compress(text, &dictionary.text);
+        let compressed = compressed.unwrap_or_else(|| compress_with_dict(text, &dictionary.text));
         if dictionary.is_replaced_by(text.len(), compressed.len()) {
             (dictionary.text, dictionary.is_borrowed, dictionary.uses) = (text.clone(), false, 0);
             self.newest = Some(text.clone());

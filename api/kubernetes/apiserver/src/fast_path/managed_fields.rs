@@ -68,8 +68,25 @@ pub(super) fn first_entries(own: &FieldManager<'_>, fields: &str, now: &str) -> 
 
 /// The entries after a change of one scalar. `None` where [`FieldManager::update`] is needed.
 pub(super) fn update_field(own: &FieldManager<'_>, stored: &str, path: &[&str]) -> Option<String> {
-    let changes = Changes { written: FieldSet::of_field(path), removed: FieldSet::default() };
-    rewrite(&own.manager, Some(stored), changes, &timestamp::now())
+    let now = timestamp::now();
+    with_new_time(&own.manager, stored, path, &now).or_else(|| {
+        let changes = Changes { written: FieldSet::of_field(path), removed: FieldSet::default() };
+        rewrite(&own.manager, Some(stored), changes, &now)
+    })
+}
+
+/// The result of [`rewrite`] if the manager has the only entry, and the field is in it.
+fn with_new_time(own: &Manager, stored: &str, path: &[&str], now: &str) -> Option<String> {
+    let mut rest = stored.strip_prefix('[')?;
+    let entry = EntryText::read(&mut rest, &own.api_version)?;
+    let mut node = entry.fields.as_bytes();
+    for name in path {
+        let is_field = |key: &[u8]| key.strip_prefix(b"f:") == Some(name.as_bytes());
+        node = &node[json_scan::members(node, 0).find(|(key, _)| is_field(key))?.1];
+    }
+    let is_own = !own.applies && entry.identity() == (own.name.as_str(), false, own.subresource.as_str());
+    (rest == "]" && node == b"{}" && is_own)
+        .then(|| write_all(&[EntryText { time: Some(now), ..entry }], &own.api_version))
 }
 
 /// A copy of an object, with the entries of a text.

@@ -184,6 +184,7 @@ fn validating(cluster: &ClusterState) -> Vec<Step> {
         Step::when(enrollment::is_enabled(cluster), enroll)
             .on(WRITE_OR_DELETE, NODES_AND_REQUESTS)
             .under(ANY)
+            .idle_if(|attributes| attributes.operation == Operation::Update && attributes.resource().is("", "nodes"))
             .ignores_entries(),
     ]
 }

@@ -10,8 +10,10 @@ mod state;
 mod storage_version;
 mod stores;
 pub mod system_fields;
+mod unread;
 
 pub(crate) use core_resources::CoreResources;
 pub(crate) use objects::{CurrentObject, EntriesTest, WriteResult, serialize, serialize_apart, write_with_entries};
 pub(crate) use state::ClusterState;
 pub(crate) use stores::Backend;
+pub(crate) use unread::{MemberPath, UnreadMembers};

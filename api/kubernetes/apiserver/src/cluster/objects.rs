@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kelson_wire::store::{Object, Written};
 use serde_json::Value;
 
-use super::ClusterState;
+use super::{ClusterState, MemberPath, UnreadMembers};
 use crate::key_order::sorted;
 use crate::object::{check_depth, metadata_text};
 use crate::registry::{ConversionError, Resource, Served, Storage, strategy, with_api_version};
@@ -26,6 +26,8 @@ pub(crate) struct CurrentObject {
     pub value: Value,
     /// The text of `managedFields`, if they were left out of `value`.
     pub entries: Option<String>,
+    /// Further members that were left out of `value`. There are none without `entries`.
+    pub unread: UnreadMembers,
 }
 
 /// What a write left in the store.
@@ -71,16 +73,32 @@ impl CurrentObject {
         } else {
             strategy::add_defaults(resource, &mut value);
         }
-        Ok(CurrentObject { object, value, entries })
+        Ok(CurrentObject { object, value, entries, unread: UnreadMembers::default() })
+    }
+
+    /// [`CurrentObject::parse_apart`] for the JSON text of a built-in kind, which also leaves out the `unread` members.
+    /// `None` if the entries cannot stay text.
+    fn parse_part(
+        resource: &Resource,
+        object: &Object,
+        stays_text: EntriesTest<'_>,
+        unread: &[MemberPath],
+    ) -> Option<CurrentObject> {
+        let (rest, unread) = UnreadMembers::cut(&object.value, unread)?;
+        let (mut value, entries) = parse_without_entries(&rest, stays_text)?;
+        strategy::add_defaults(resource, &mut value);
+        unread.remove_from(&mut value);
+        Some(CurrentObject { object: object.clone(), value, entries: Some(entries), unread })
     }
 
     /// The object as the watch cache has it, which may be older than the store's. `None` for custom resources whose
-    /// text the cache has changed, and for another revision than `wanted`.
+    /// text the cache has changed, and for another revision than `wanted`. The `unread` members may stay text.
     pub fn cached(
         storage: &Storage,
         key: &[u8],
         wanted: Option<i64>,
         stays_text: EntriesTest<'_>,
+        unread: &[MemberPath],
     ) -> Option<CurrentObject> {
         let resource = &*storage.resource;
         let entry = storage.cache.get(key).filter(|entry| wanted.is_none_or(|wanted| wanted == entry.revision))?;
@@ -96,7 +114,8 @@ impl CurrentObject {
             create_revision: 0,
             lease: entry.lease,
         };
-        CurrentObject::parse_apart(resource, object, stays_text).ok()
+        let part = (!unread.is_empty()).then(|| CurrentObject::parse_part(resource, &object, stays_text, unread));
+        part.flatten().or_else(|| CurrentObject::parse_apart(resource, object, stays_text).ok())
     }
 
     /// Checks the depth of the object that replaces this one. An object that is too deep already may stay so, unless

@@ -7,6 +7,7 @@
 //! | `status` | a write of nothing but a status | `status` | the same |
 //! | `deletion` | the deletion of a cached object | `deletion` | the same |
 //! | `event`, `lease` | a new Event; a renewed Lease | `flat_writes` | the same |
+//! | `members` | a patch of a Node, whose other members stay text | `members` | the same |
 //! | `managed_fields` | any other write, whose entries stay text | `managed_fields` | `Steps::need_entries` |
 //!
 //! A handler tries its fast path first. That returns `None` and has changed nothing if it is switched off, if the
@@ -18,6 +19,7 @@ pub(crate) mod deletion;
 mod first_fields;
 pub(crate) mod flat_writes;
 pub(crate) mod managed_fields;
+pub(crate) mod members;
 pub(crate) mod repeated_pod;
 mod state;
 pub(crate) mod status;

@@ -24,11 +24,12 @@ pub(crate) enum FastPath {
     Event,
     Lease,
     ManagedFields,
+    Members,
 }
 
 impl FastPath {
     /// Each one with its name.
-    pub const ALL: [(FastPath, &str); 7] = [
+    pub const ALL: [(FastPath, &str); 8] = [
         (FastPath::RepeatedPod, "repeated_pod"),
         (FastPath::Binding, "binding"),
         (FastPath::Status, "status"),
@@ -36,6 +37,7 @@ impl FastPath {
         (FastPath::Event, "event"),
         (FastPath::Lease, "lease"),
         (FastPath::ManagedFields, "managed_fields"),
+        (FastPath::Members, "members"),
     ];
 }
 

@@ -11,7 +11,8 @@ use super::metadata_repair;
 use super::prepare_update::{check_preconditions, completes_deletion, prepare_update, restore_fixed};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
-use crate::cluster::{CurrentObject, EntriesTest, WriteResult, serialize_apart};
+use crate::cluster::{CurrentObject, EntriesTest, MemberPath, WriteResult, serialize_apart};
+use crate::fast_path::FastPath;
 use crate::fast_path::managed_fields::{self, differ_by_times};
 use crate::field_manager;
 use crate::kinds;
@@ -45,13 +46,14 @@ pub(crate) async fn guaranteed_update(
     subresource: Option<Subresource>,
     change: Change<'_>,
 ) -> ApiResult<WriteResult> {
-    update(request, subresource, None, &|_| false, change).await
+    update(request, subresource, None, &|_| false, &[], change).await
 }
 
 /// [`guaranteed_update`] for a replacement or a patch. If the new object names a `version`, `change` runs once.
 ///
 /// `managedFields` stay text if `keeps_entries` says that the request does not change them, and nothing else needs
-/// their tree. `change` then returns an object without entries, in the stored version and with its defaults.
+/// their tree. `change` then returns an object without entries, in the stored version and with its defaults. In
+/// the first attempt, the `unread` members may stay text too.
 ///
 /// # Errors
 /// As above.
@@ -59,12 +61,13 @@ pub(super) async fn recorded_update(
     request: &ApiRequest<'_>,
     version: Option<&str>,
     keeps_entries: EntriesTest<'_>,
+    unread: &[MemberPath],
     change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     let is_stored = request.target.served.is_stored();
     let stays_text =
         |entries: &str| is_stored && managed_fields::stay_text(request, Operation::Update) && keeps_entries(entries);
-    update(request, request.target.subresource, version, &stays_text, change).await
+    update(request, request.target.subresource, version, &stays_text, unread, change).await
 }
 
 /// Begins with the object of the watch cache, if there is one. Its revision guards the write. Any other outcome counts
@@ -74,13 +77,14 @@ async fn update(
     subresource: Option<Subresource>,
     version: Option<&str>,
     stays_text: EntriesTest<'_>,
+    unread: &[MemberPath],
     change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     let target = &request.target;
     let cluster = request.cluster;
     let resource = &**target.resource();
     let wanted = version.map(|version| version.parse().unwrap_or(0));
-    let cached = CurrentObject::cached(&target.served.storage, &target.key(), wanted, stays_text);
+    let cached = CurrentObject::cached(&target.served.storage, &target.key(), wanted, stays_text, unread);
     let mut is_cached = cached.is_some();
     let mut current = match cached {
         Some(cached) => cached,
@@ -98,6 +102,11 @@ async fn update(
             Ok(Outcome::Unwritten(result)) => Ok(Ok(result)),
             // The write may have taken place, and must not be repeated on its own result.
             Err(error) if error.code() == http::StatusCode::SERVICE_UNAVAILABLE => return Err(error),
+            // A refusal can quote the object.
+            Err(error) if !current.unread.is_empty() && error.code().is_client_error() => {
+                current = CurrentObject::parse_apart(resource, current.object, stays_text)?;
+                continue;
+            }
             Err(error) => Ok(Err(error)),
         };
         let mut now = match settled {
@@ -145,6 +154,10 @@ async fn attempt(
     let dry_run = request.query.dry_run()?;
     let revision = current.object.mod_revision;
     let mut new = change(current)?;
+    if !current.unread.is_empty() {
+        request.fast_paths.count(FastPath::Members);
+        current.unread.remove_from(&mut new);
+    }
     let stored_entries = current.entries.as_deref();
     let recorded = |stored| managed_fields::record(request, Some(stored), Some(&current.value), &new);
     let mut entries = stored_entries.and_then(recorded);
@@ -176,7 +189,7 @@ async fn attempt(
         stored.clone_into(written);
     }
     drop(attributes);
-    let text = text_of(request, &new, entries.as_deref(), ending);
+    let text = text_of(request, current, &new, entries.as_deref(), ending);
     if text.is_ok() && !kinds::is_read_after_write(resource) {
         (new, current.value) = (Value::Null, Value::Null);
     }
@@ -184,7 +197,7 @@ async fn attempt(
     if let Err(failure) = &outcome {
         metadata_repair::restore_tree(&mut new, &text, entries.as_deref());
         if metadata_repair::shrink(request, failure, &mut new, &mut entries) {
-            outcome = write(request, &current.object, text_of(request, &new, None, ending), ending).await;
+            outcome = write(request, &current.object, text_of(request, current, &new, None, ending), ending).await;
         }
     }
     // After an error, whether the write took place may be unknown: its claims stay until they prove abandoned.
@@ -234,12 +247,25 @@ async fn check(
 }
 
 /// The text of the final form of an object.
-fn text_of(request: &ApiRequest<'_>, new: &Value, entries: Option<&str>, ending: bool) -> ApiResult<Bytes> {
+fn text_of(
+    request: &ApiRequest<'_>,
+    current: &CurrentObject,
+    new: &Value,
+    entries: Option<&str>,
+    ending: bool,
+) -> ApiResult<Bytes> {
     if ending && request.resource().codec.is_some() {
         // Nothing is stored, so the object stays in the version of the request.
         return Ok(serde_json::to_vec(new).map_err(StatusError::internal)?.into());
     }
-    serialize_apart(new, entries, request.resource(), request.cluster.config.max_body)
+    let limit = request.cluster.config.max_body;
+    let text = serialize_apart(new, entries, request.resource(), limit)?;
+    if current.unread.is_empty() {
+        return Ok(text);
+    }
+    // After a refusal the update is repeated on the whole object.
+    let whole = current.unread.put_back(&text).filter(|whole| whole.len() <= limit);
+    whole.map(Bytes::from).ok_or_else(|| StatusError::bad_request("the patch needs the whole object"))
 }
 
 /// Stores the result of [`text_of`], or removes the object if `ending` is set.

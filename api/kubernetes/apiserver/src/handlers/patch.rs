@@ -10,7 +10,7 @@ use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
 use super::{apply, encode};
 use crate::fast_path::managed_fields::with_entries;
-use crate::fast_path::status;
+use crate::fast_path::{members, status};
 use crate::patch::{PatchKind, go_text};
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
@@ -47,10 +47,12 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> Answer {
     }
     let resource = &request.target.served.resource;
     let keeps_entries = kind != PatchKind::Json && parsed.as_ref().is_ok_and(ParsedPatch::keeps_entries);
+    let plain = parsed.as_ref().ok().filter(|_| keeps_entries);
+    let unread = plain.map(|parsed| members::unread(request, &parsed.document)).unwrap_or_default();
     // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.
     let mut first = parsed.as_mut().ok().map(|parsed| parsed.document.take());
     let document = || ParsedPatch::parse(request, kind).map(|parsed| parsed.document);
-    let outcome = recorded_update(request, None, &|_| keeps_entries, &mut |current| {
+    let outcome = recorded_update(request, None, &|_| keeps_entries, &unread, &mut |current| {
         let ParsedPatch { findings, .. } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
         let patched = |document: Value| {

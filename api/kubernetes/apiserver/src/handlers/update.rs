@@ -46,7 +46,7 @@ async fn replace_tree(request: &ApiRequest<'_>) -> Answer {
         record(request, current, &*served_view(request, current)?, &mut new)?;
         Ok(new)
     };
-    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, &mut change).await;
+    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, &[], &mut change).await;
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
         (Ok(outcome), _) => encode::updated(request, &outcome).await,

@@ -6,6 +6,7 @@ use kelson_objects::core::Pod;
 use kelson_objects::documents::PartialObjectMetadata;
 use serde_json::Value;
 
+use crate::cluster::MemberPath;
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::ApiResult;
 
@@ -41,6 +42,9 @@ pub(crate) struct KindHooks {
     pub can_go: fn(&Value, &Value) -> bool,
     /// For objects that configure the server: the response to a write waits for this.
     pub wait_applied: Option<WaitApplied>,
+    /// Groups of members whose rules and defaults read nothing outside the group, and which no other rule reads. A
+    /// patch that names no member of a group leaves it as text.
+    pub independent_members: &'static [&'static [MemberPath]],
 }
 
 impl KindHooks {
@@ -58,6 +62,7 @@ impl KindHooks {
         grace_period: |_, _| 0,
         can_go: |_, old| PartialObjectMetadata::of(old).metadata().deletion_grace_period_seconds().unwrap_or(0) == 0,
         wait_applied: None,
+        independent_members: &[],
     };
 }
 

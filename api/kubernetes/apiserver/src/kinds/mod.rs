@@ -9,6 +9,7 @@ mod event;
 mod hooks;
 mod job;
 mod namespace;
+mod node;
 mod pod;
 pub(crate) mod priority_class;
 mod rbac;
@@ -46,6 +47,7 @@ pub(crate) async fn wait_applied(request: &ApiRequest<'_>, revision: i64) {
 pub(crate) fn hooks(resource: &Resource) -> &'static KindHooks {
     match (resource.group.as_str(), resource.plural.as_str()) {
         ("", "pods") => &pod::HOOKS,
+        ("", "nodes") => &node::HOOKS,
         ("", "namespaces") => &namespace::HOOKS,
         ("admissionregistration.k8s.io", "validatingadmissionpolicies") => &validating_admission_policy::HOOKS,
         ("apiextensions.k8s.io", "customresourcedefinitions") => &custom_resource_definition::HOOKS,

@@ -12,6 +12,7 @@ use crate::admission::{self, Action, Step, Table};
 use crate::cluster::ClusterState;
 use crate::fast_path::{FastPath, FastPaths};
 
+const NODES: &str = "/api/v1/nodes";
 const EVENTS: &str = "/api/v1/namespaces/default/events";
 
 impl Cluster {
@@ -34,7 +35,7 @@ impl Cluster {
     async fn write(&self, write: &Write) -> Reply {
         self.get(write.collection).await.ok();
         let is_patch = write.method == Method::PATCH;
-        let media = if is_patch { "application/merge-patch+json" } else { "application/json" };
+        let media = if is_patch { write.patch_type } else { "application/json" };
         let path = format!("{}{}", write.collection, write.rest);
         self.send_as(&write.user, write.method.clone(), &path, media, &write.body.to_string()).await
     }
@@ -47,10 +48,11 @@ struct Write {
     collection: &'static str,
     rest: String,
     body: Value,
+    patch_type: &'static str,
 }
 
 fn write(method: Method, collection: &'static str, rest: impl Into<String>, body: Value) -> Write {
-    Write { user: admin(), method, collection, rest: rest.into(), body }
+    Write { user: admin(), method, collection, rest: rest.into(), body, patch_type: "application/merge-patch+json" }
 }
 
 fn owned_pod(image: &str) -> Value {
@@ -72,6 +74,51 @@ fn event(name: &str, count: u32) -> Write {
 
 fn new_lease(name: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {"holderIdentity": "a", "renewTime": "2026-01-01T00:00:00.000000Z"}})
+}
+
+fn new_node(name: &str) -> Value {
+    let status = json!({
+        "addresses": [{"type": "Hostname", "address": name}], "capacity": {"cpu": "2"}, "nodeInfo": {"osImage": "a"},
+        "conditions": [{"type": "Ready", "status": "True"}], "daemonEndpoints": {"kubeletEndpoint": {"Port": 1}},
+    });
+    json!({"metadata": {"name": name, "labels": {"topology.kubernetes.io/zone": "z"}}, "status": status})
+}
+
+/// A patch of one or two parts of a node, of which some are invalid.
+fn node_patch(name: &str, number: u32, random: &mut StdRng) -> Write {
+    let address = json!({"type": "InternalIP", "address": format!("10.0.0.{number}")});
+    let parts = [
+        json!({"spec": {"taints": [{"key": format!("k{number}"), "effect": "NoSchedule"}]}}),
+        json!({"spec": {"taints": null, "unschedulable": number == 0}}),
+        json!({"spec": {"podCIDR": format!("10.{number}.0.0/24")}}),
+        json!({"spec": {"unschedulable": "yes"}}),
+        json!({"metadata": {"labels": {"a": (number > 0).then(|| number.to_string())}}}),
+        json!({"metadata": {"labels": {"a": "not valid"}}}),
+        json!({"metadata": {"annotations": {"a": number.to_string()}}}),
+        json!({"status": {"conditions": [{"type": format!("T{number}"), "status": "True"}]}}),
+        json!({"status": {"conditions": null}}),
+        json!({"status": {"$setElementOrder/conditions": [{"type": "T2"}, {"type": "T1"}, {"type": "T0"}]}}),
+        json!({"status": {"images": [{"names": [format!("i{number}")]}]}}),
+        json!({"status": {"images": []}}),
+        json!({"status": {"capacity": {"cpu": number.to_string()}}}),
+        json!({"status": {"capacity": {"pods": "-1"}}}),
+        json!({"status": {"allocatable": null}}),
+        json!({"status": {"addresses": [address]}}),
+        json!({"status": {"addresses": [address, address]}}),
+        json!({"status": {"nodeInfo": {"bootID": number.to_string()}}}),
+        json!({"status": {"phase": (number > 0).then_some("Running"), "colour": "red"}}),
+        json!({"status": {"$patch": "replace", "phase": "Pending"}}),
+        json!({"status": {"$retainKeys": ["nodeInfo"]}}),
+        json!({"status": null}),
+    ];
+    let mut patch = parts.choose(random).unwrap().clone();
+    for (name, part) in parts.choose(random).unwrap().as_object().unwrap().iter().take(number as usize / 2) {
+        patch[name] = part.clone();
+    }
+    let subresource = if patch.get("status").is_some() != random.random_ratio(1, 6) { "/status" } else { "" };
+    let rest = format!("/{name}{subresource}?fieldManager=m{}", random.random_range(0..3));
+    let patch_types = ["application/merge-patch+json", "application/strategic-merge-patch+json"];
+    Write { patch_type: patch_types[random.random_range(0..2)], ..write(Method::PATCH, NODES, rest, patch) }
 }
 
 async fn renewal(cluster: &Cluster, name: &str, microsecond: u32) -> Write {
@@ -99,6 +146,10 @@ async fn prepare(cluster: &Cluster, path: FastPath) -> Write {
             renewal(cluster, &name, 1).await
         }
         FastPath::ManagedFields => write(Method::POST, MAPS, "", config_map(&name)),
+        FastPath::Members => {
+            cluster.post(NODES, new_node(&name)).await.ok();
+            write(Method::PATCH, NODES, format!("/{name}"), json!({"spec": {"unschedulable": true}}))
+        }
     }
 }
 
@@ -158,7 +209,7 @@ async fn random_write(cluster: &Cluster, random: &mut StdRng) -> Write {
     let name = format!("o{}", random.random_range(0..4));
     let node = format!("n{}", random.random_range(0..2));
     let number: u32 = random.random_range(0..3);
-    let mut chosen = match random.random_range(0..12) {
+    let mut chosen = match random.random_range(0..18) {
         0 => write(Method::POST, PODS, "", owned_pod(&format!("image-{number}"))),
         1 | 2 => write(Method::POST, PODS, "", pod(&name)),
         3 | 4 => binding(&name, &node),
@@ -189,7 +240,12 @@ async fn random_write(cluster: &Cluster, random: &mut StdRng) -> Write {
             write(Method::DELETE, collection, format!("/{name}"), json!(options.choose(random)))
         }
         9 => event(&name, number),
-        _ => renewal(cluster, &name, number).await,
+        10 | 11 => {
+            let mut renewal = renewal(cluster, &name, number).await;
+            renewal.rest.push_str(if random.random_ratio(1, 6) { "?fieldManager=other" } else { "" });
+            renewal
+        }
+        _ => node_patch(&node, number, random),
     };
     if random.random_ratio(1, 5) {
         chosen.user = User::new(&format!("system:node:{node}"), &["system:nodes", "system:masters"]);
@@ -206,17 +262,25 @@ async fn transcript(cluster: &Cluster, seed: u64) -> Vec<String> {
         if let Some(Value::Array(entries)) = object.pointer_mut("/metadata/managedFields") {
             entries.sort_by_key(|entry| ["manager", "subresource"].map(|name| entry[name].to_string()));
         }
-        varying.replace_all(&object.to_string(), "").into_owned()
+        let text = varying.replace_all(&object.to_string(), "").into_owned();
+        if !object["message"].as_str().is_some_and(|message| message.contains("fieldsV1")) {
+            return text;
+        }
+        // A refusal quotes them in that order.
+        let mut parts: Vec<&str> = text.split([',', '[', ']']).collect();
+        parts.sort_unstable();
+        parts.join(",")
     };
 
     let mut random = StdRng::seed_from_u64(seed);
     let mut seen = Vec::new();
-    for _ in 0..250 {
+    for _ in 0..375 {
         let write = random_write(cluster, &mut random).await;
         let reply = cluster.write(&write).await;
         let named = write.rest.split(['/', '?']).nth(1).or(reply.body["metadata"]["name"].as_str());
         let resource = write.collection.rsplit('/').next().unwrap();
-        let stored = cluster.stored(&format!("/registry/{resource}/default/{}", named.unwrap_or_default())).await;
+        let prefix = if resource == "nodes" { "minions".into() } else { format!("{resource}/default") };
+        let stored = cluster.stored(&format!("/registry/{prefix}/{}", named.unwrap_or_default())).await;
 
         let request = format!("{} {resource}{} by {}", write.method, write.rest, write.user.name);
         let response = format!("{} {:?} {}", reply.code, warnings(&reply.headers), plain(reply.body));
@@ -233,16 +297,17 @@ async fn random_writes_end_alike_with_and_without_the_fast_paths() {
         for off in ["", "all"] {
             let config = Config { enabled_admission_plugins: plugins[..seed].to_vec(), ..Config::default() };
             let cluster = Cluster::with_paths(config, off, admission::table).await;
-            let zoned = json!({"metadata": {"name": "n0", "labels": {"topology.kubernetes.io/zone": "z"}}});
-            cluster.post("/api/v1/nodes", zoned).await.ok();
-            cluster.get("/api/v1/nodes").await.ok();
+            cluster.post(NODES, new_node("n0")).await.ok();
+            cluster.post(NODES, json!({"metadata": {"name": "n1"}})).await.ok();
+            cluster.get(NODES).await.ok();
             let account = json!({"metadata": {"name": "default"}});
             cluster.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
             transcripts.push(transcript(&cluster, seed as u64).await);
 
             for (name, count) in cluster.taken().await {
-                // The last plugin asks for the rights of the user for each pod.
-                let is_taken = off.is_empty() && !(name == "repeated_pod" && seed == plugins.len());
+                // The last plugin asks for the rights of the user for each write.
+                let is_admitted_alone = matches!(name.as_str(), "repeated_pod" | "members") && seed == plugins.len();
+                let is_taken = off.is_empty() && !is_admitted_alone;
                 assert_eq!(count > 0, is_taken, "seed {seed}, {name}");
             }
         }

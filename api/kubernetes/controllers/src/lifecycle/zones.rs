@@ -38,6 +38,7 @@ pub(super) struct EvictionQueue {
 
 #[derive(Default)]
 struct ZoneQueue {
+    /// The waiting nodes in their order, and those that have left since the last [`ZoneQueue::close_gaps`].
     line: VecDeque<Arc<str>>,
     waiting: FxHashSet<Arc<str>>,
     tokens: f64,
@@ -74,25 +75,23 @@ impl EvictionQueue {
 
     /// Adds a node to the queue of its zone.
     pub(super) fn wait(&mut self, zone: &str, node: &Arc<str>) {
-        if let Some(turn) = self.zones.get_mut(zone)
-            && turn.waiting.insert(node.clone())
-        {
+        let Some(turn) = self.zones.get_mut(zone) else { return };
+        turn.close_gaps();
+        if turn.waiting.insert(node.clone()) {
             turn.line.push_back(node.clone());
         }
     }
 
     /// Removes a node from the queue.
     pub(super) fn leave(&mut self, zone: &str, node: &str) {
-        if let Some(turn) = self.zones.get_mut(zone)
-            && turn.waiting.remove(node)
-        {
-            turn.line.retain(|each| **each != *node);
+        if let Some(turn) = self.zones.get_mut(zone) {
+            turn.waiting.remove(node);
         }
     }
 
     /// Whether a node waits for nothing but its turn.
     pub(super) fn is_moving(&self) -> bool {
-        self.zones.values().any(|turn| turn.rate > 0.0 && !turn.line.is_empty())
+        self.zones.values().any(|turn| turn.rate > 0.0 && !turn.waiting.is_empty())
     }
 
     /// Returns the nodes whose pods can be evicted now.
@@ -100,6 +99,7 @@ impl EvictionQueue {
         let mut taken = Vec::new();
         for turn in self.zones.values_mut() {
             turn.refill(now);
+            turn.close_gaps();
             while turn.rate > 0.0 && turn.tokens >= 1.0 {
                 let Some(node) = turn.line.pop_front() else { break };
                 turn.waiting.remove(&node);
@@ -112,6 +112,13 @@ impl EvictionQueue {
 }
 
 impl ZoneQueue {
+    /// Removes the nodes that have left from the line. One pass serves all of them, since a whole zone can recover.
+    fn close_gaps(&mut self) {
+        if self.line.len() > self.waiting.len() {
+            self.line.retain(|node| self.waiting.contains(node));
+        }
+    }
+
     fn refill(&mut self, now: f64) {
         // At most one token is saved, or one second's worth at high rates.
         self.tokens = (self.tokens + (now - self.at).max(0.0) * self.rate).min(self.rate.max(1.0));

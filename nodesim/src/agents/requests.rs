@@ -17,7 +17,7 @@ impl Agents {
     /// Returns the next call. Its content is computed now, so it contains the latest state.
     pub fn next_call(&mut self, now: Millis) -> Option<Call> {
         loop {
-            let job = self.queue.pop()?;
+            let job = self.queue.pop(now, self.runtime.timings.lease)?;
             let request = match job {
                 Job::Node(slot) => self.node_request(slot, now),
                 Job::Lease(slot) => self.lease_request(slot, now),

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use hdrhistogram::Histogram;
 use indicatif::{ProgressBar, ProgressStyle};
-use kelson_wire::kube::{Cache, Client, Gvr, Https, Kubeconfig, ListMeta, ListParams, Reflector};
+use kelson_wire::kube::{Cache, Client, Gvr, Https, Kubeconfig, ListMeta, ListParams, ObjectMeta, Reflector};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
@@ -132,6 +132,8 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
     let untainted_seconds = began.elapsed().as_secs_f64();
 
     bar.set_message("idle");
+    until_lease_is_renewed(&server.client, &last, deadline(options.nodes)).await?;
+    let quiet = usage(server.pid)?;
     tokio::time::sleep(Duration::from_secs(u64::from(options.idle))).await;
     let idle = usage(server.pid)?;
 
@@ -148,7 +150,7 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
         ready_cpu_seconds: started.cpu_seconds,
         untainted_seconds,
         cpu_milliseconds_per_node: settled.cpu_seconds * 1e3 / f64::from(options.nodes),
-        idle_cores: (idle.cpu_seconds - settled.cpu_seconds) / f64::from(options.idle),
+        idle_cores: (idle.cpu_seconds - quiet.cpu_seconds) / f64::from(options.idle),
         idle_rss_bytes: idle.rss_bytes,
         rollout_seconds: rollout.seconds,
         pods_per_second: f64::from(options.pods) / rollout.seconds,
@@ -161,6 +163,24 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
     };
     server.stop().await?;
     Ok(report)
+}
+
+/// Waits for the next write of a node's lease. Leases that the start has left behind are written before it.
+async fn until_lease_is_renewed(client: &Client, node: &str, limit: Duration) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Lease {
+        metadata: ObjectMeta,
+    }
+    let began = Instant::now();
+    let mut first = None;
+    while began.elapsed() < limit {
+        match client.get::<Lease>(&Gvr::LEASES, "kube-node-lease", node).await {
+            Ok(Lease { metadata }) if *first.get_or_insert(metadata.revision()) != metadata.revision() => return Ok(()),
+            Err(error) if !error.is_not_found() => return Err(error.into()),
+            _ => tokio::time::sleep(Duration::from_millis(100)).await,
+        }
+    }
+    bail!("the lease of {node} was not renewed in {} minutes", limit.as_secs() / 60)
 }
 
 struct Rollout {

@@ -50,7 +50,8 @@ pub async fn list(request: &ApiRequest<'_>) -> ApiResult<Response<Body>> {
 pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response<Body>> {
     request.target.served.prepare(&page.entries).await?;
     let mut metadata = json!({"resourceVersion": page.revision.to_string()});
-    if !page.next.is_empty() {
+    // Kubernetes omits an empty token only from typed lists.
+    if !page.next.is_empty() || (request.accept.form == Form::Object && request.resource().codec.is_some()) {
         metadata["continue"] = json!(page.next);
     }
     if let Some(remaining) = page.remaining.filter(|_| !page.next.is_empty()) {

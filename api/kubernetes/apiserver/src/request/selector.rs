@@ -28,6 +28,8 @@ enum Label {
 enum Target {
     Name,
     Namespace,
+    /// A field that can be named, but that no object has.
+    Empty,
     /// Position in [`Resource::fields`] of the stored version.
     Field(usize),
     /// Position in [`Resource::fields`] of the requested version, of which a webhook makes the objects.
@@ -58,6 +60,8 @@ impl Selector {
             let target = match requirement.field.as_str() {
                 "metadata.name" => Target::Name,
                 "metadata.namespace" if resource.namespaced => Target::Namespace,
+                "metadata.namespace" if has_default_fields(resource) => Target::Empty,
+                "status.podIPs" if resource.is("", "pods") => Target::Empty,
                 name => field(served, name).ok_or_else(|| unknown_field(resource, name))?,
             };
             parsed.push((target, requirement.value.clone(), requirement.is_equal));
@@ -141,6 +145,7 @@ impl Selector {
             let is = match target {
                 Target::Name => entry.name() == wanted,
                 Target::Namespace => entry.namespace() == wanted,
+                Target::Empty => wanted.is_empty(),
                 Target::Field(number) => stored.fields[*number].value(&entry.field(*number)) == *wanted,
                 Target::Converted(number) => {
                     if converted.is_none() {
@@ -223,8 +228,13 @@ fn field(served: &Served, name: &str) -> Option<Target> {
     served.storage.resource.fields.iter().position(|field| field.path == *path).map(Target::Field)
 }
 
+/// Whether a resource is selected by name and namespace alone, as Kubernetes' kinds are unless they say otherwise.
+fn has_default_fields(resource: &Resource) -> bool {
+    resource.fields.is_empty() && matches!(resource.object, ObjectType::BuiltIn(_))
+}
+
 fn unknown_field(resource: &Resource, name: &str) -> StatusError {
-    if resource.fields.is_empty() && matches!(resource.object, ObjectType::BuiltIn(_)) {
+    if has_default_fields(resource) {
         let known = "only \"metadata.name\", \"metadata.namespace\"";
         return StatusError::bad_request(format!("\"{name}\" is not a known field selector: {known}"));
     }

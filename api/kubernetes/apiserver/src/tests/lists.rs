@@ -170,3 +170,18 @@ async fn a_long_list_arrives_whole() {
     }
     assert_eq!(names(&cluster.get(MAPS).await.ok()).len(), 40);
 }
+
+#[tokio::test]
+async fn selectors_can_name_the_fields_that_kubernetes_leaves_empty() {
+    let cluster = Cluster::new().await;
+    cluster.post(PODS, pod("p")).await.ok();
+    let classes = "/apis/storage.k8s.io/v1/storageclasses";
+    cluster.post(classes, json!({"metadata": {"name": "p"}, "provisioner": "a"})).await.ok();
+    for (path, field) in [(PODS, "status.podIPs"), (classes, "metadata.namespace")] {
+        for (term, count) in [("%3D", 1), ("%3Da", 0), ("!%3Da", 1)] {
+            let list = cluster.get(&format!("{path}?fieldSelector={field}{term}")).await.ok();
+            assert_eq!(names(&list).len(), count, "{field}{term}");
+        }
+    }
+    cluster.get("/api/v1/nodes?fieldSelector=metadata.namespace%3D").await.fails_with(400, "not supported");
+}

@@ -209,6 +209,38 @@ fn the_index_follows_changes_and_lists() {
 }
 
 #[test]
+fn the_index_equals_a_scan_after_any_changes() {
+    use rand::{Rng, SeedableRng};
+
+    let cache = cache();
+    let mut random = rand::rngs::SmallRng::seed_from_u64(1);
+    let nodes = ["", "n1", "n2", "n10"];
+    for revision in 2..1_000 {
+        let name = format!("p{}", random.random_range(0..8));
+        let namespace = ["a", "ab"][random.random_range(0..2)];
+        let key = format!("/registry/pods/{namespace}/{name}").into();
+        match random.random_range(0..20) {
+            0 => cache.reset(revision, cache.snapshot(b"/registry/pods/a/", b"", 0).entries, BTreeSet::new()),
+            1..6 => cache.apply(vec![Change::Delete { key, revision, previous: None }]),
+            _ => cache.apply(vec![put(&name, namespace, nodes[random.random_range(0..4)], revision, 2)]),
+        }
+        cache.pack_history(Instant::now() + packing::HISTORY_AGE);
+
+        for (node, prefix) in
+            nodes[1..].iter().flat_map(|node| [(*node, "/registry/pods/"), (*node, "/registry/pods/a/")])
+        {
+            let mut scanned = cache.snapshot(prefix.as_bytes(), b"", 0).entries;
+            scanned.retain(|entry| entry.parse().unwrap()["spec"]["nodeName"] == node);
+            let indexed = cache.snapshot_of(&Scope::Field(node.into()), prefix.as_bytes()).entries;
+            assert!(
+                indexed.iter().map(|entry| entry.object()).eq(scanned.iter().map(|entry| entry.object())),
+                "{revision}"
+            );
+        }
+    }
+}
+
+#[test]
 fn progress_alone_wakes_no_follower() {
     let cache = cache();
     let follower = cache.revisions();

@@ -194,6 +194,43 @@ fn every_kind_comes_back_from_its_protobuf_form() {
     assert!(compared > 600, "{compared}");
 }
 
+/// Removes about half of the members of each object, but never the last one: protobuf has no empty maps.
+fn thin_out(value: &mut Value, random: &mut u64) {
+    match value {
+        Value::Object(members) => {
+            let mut left = members.len();
+            members.retain(|_, _| {
+                *random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                let is_removed = left > 1 && *random >> 63 == 1;
+                left -= usize::from(is_removed);
+                !is_removed
+            });
+            members.values_mut().for_each(|member| thin_out(member, random));
+        }
+        Value::Array(elements) => elements.iter_mut().for_each(|element| thin_out(element, random)),
+        _ => {}
+    }
+}
+
+#[test]
+fn any_part_of_each_kind_comes_back_from_its_protobuf_form() {
+    let mut random = 1;
+    for ty in schema::types().iter().filter(|ty| ty.is_kind && ty.group() != "apiextensions.k8s.io") {
+        let sample = schema::sample(ty, Extreme::Largest).to_string();
+        let sample = sample.replace("0001-01-01", "2026-02-03").replace("9999-12-31", "2026-02-03");
+        let mut whole: Value = serde_json::from_str(&sample).unwrap();
+        remove_type_meta(&mut whole, &Shape::Struct(ty.index));
+        for _ in 0..10 {
+            let mut wanted = whole.clone();
+            thin_out(&mut wanted, &mut random);
+            let encoded = encode::message_of_text(wanted.to_string().as_bytes(), ty).unwrap();
+            let mut decoded = Map::new();
+            message(&encoded, ty, &mut decoded, Scope { depth: MAX_DEPTH, layout: None }).unwrap();
+            assert_eq!(Value::Object(decoded), wanted, "{}", ty.name);
+        }
+    }
+}
+
 #[test]
 fn nulls_and_unknown_fields_are_left_out_and_other_types_become_zero() {
     let pod = json!({

@@ -17,11 +17,26 @@ struct Variant {
     /// Whether the beta version has the field `port`.
     has_port: bool,
     short_name: &'static str,
+    /// The default of the field `zone`.
+    zone: Option<&'static str>,
+    is_zone_selectable: bool,
+    stores_beta: bool,
 }
 
 fn definition_of(variant: Variant) -> Value {
     let mut definition = definition();
     let spec = &mut definition["spec"];
+    let mut zone = json!({"type": "string"});
+    if let Some(default) = variant.zone {
+        zone["default"] = default.into();
+    }
+    spec["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["zone"] = zone;
+    if variant.is_zone_selectable {
+        spec["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.zone"}, {"jsonPath": ".spec.cronSpec"}]);
+    }
+    spec["versions"][0]["storage"] = (!variant.stores_beta).into();
+    spec["versions"][1]["storage"] = variant.stores_beta.into();
+
     let mut schema = spec["versions"][0]["schema"].clone();
     if !variant.has_port {
         schema["openAPIV3Schema"]["properties"]["spec"]["properties"].as_object_mut().unwrap().remove("port");
@@ -54,6 +69,19 @@ async fn check_views(cluster: &Cluster, variant: Variant) {
     let those = |wanted: &dyn Fn(&Value) -> bool| objects.iter().filter(|one| wanted(one)).cloned().collect::<Vec<_>>();
     assert!(objects.iter().all(|object| object["kind"] == "CronTab" && object["apiVersion"] == "example.com/v1"));
 
+    assert!(objects.iter().all(|object| variant.zone.is_none() || object["spec"]["zone"].is_string()));
+
+    let first = cluster.get(&format!("{TABS}?limit=2")).await.ok();
+    let rest = match first["metadata"]["continue"].as_str().unwrap() {
+        "" => Vec::new(),
+        token => items(cluster, &format!("{TABS}?continue={token}")).await,
+    };
+    assert_eq!([first["items"].as_array().unwrap().clone(), rest].concat(), objects);
+
+    let list = cluster.get_as(TABS, "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await.ok();
+    let partial = |object: &Value| json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata", "metadata": object["metadata"]});
+    assert_eq!(list["items"], json!(each(&partial)));
+
     let in_beta = |object: &Value| {
         let mut object = object.clone();
         object["apiVersion"] = json!("example.com/v1beta1");
@@ -70,17 +98,38 @@ async fn check_views(cluster: &Cluster, variant: Variant) {
     assert_eq!(labelled, those(&|object| object["metadata"]["labels"]["team"] == "a"));
     let scheduled = items(cluster, &format!("{TABS}?fieldSelector=spec.cronSpec%3D1+*+*+*+*")).await;
     assert_eq!(scheduled, those(&|object| object["spec"]["cronSpec"] == SCHEDULES[0]));
+    let in_zone = format!("{TABS}?fieldSelector=spec.zone%3Dx");
+    if variant.is_zone_selectable {
+        assert_eq!(items(cluster, &in_zone).await, those(&|object| object["spec"]["zone"] == "x"));
+    } else {
+        cluster.get(&in_zone).await.fails_with(400, "spec.zone");
+    }
 }
 
 #[tokio::test]
 async fn views_follow_their_objects_and_their_definition() {
     let cluster = Cluster::new().await;
     let mut random = SmallRng::seed_from_u64(1);
-    let mut variant = Variant { column: "cronSpec", has_port: true, short_name: "s" };
+    let mut variant = Variant {
+        column: "cronSpec",
+        has_port: true,
+        short_name: "s",
+        zone: None,
+        is_zone_selectable: false,
+        stores_beta: false,
+    };
     cluster.post(DEFINITIONS, definition_of(variant)).await.ok();
-    for short_name in ["a", "b", "c", "d", "e", "f"] {
+    let zones = [None, Some("x"), Some("y"), None, Some("x"), None, Some("y"), Some("x")];
+    for (short_name, zone) in ["a", "b", "c", "d", "e", "f", "g", "h"].into_iter().zip(zones) {
         let column = ["cronSpec", "port"].choose(&mut random).unwrap();
-        variant = Variant { column, has_port: !variant.has_port, short_name };
+        variant = Variant {
+            column,
+            has_port: !variant.has_port,
+            short_name,
+            zone,
+            is_zone_selectable: random.random_ratio(3, 4),
+            stores_beta: random.random(),
+        };
         cluster.merge(DEFINITION, json!({"spec": definition_of(variant)["spec"]})).await.ok();
         poll::until(async || short_names(&cluster).await == [short_name; 2]).await;
         check_views(&cluster, variant).await;

@@ -53,7 +53,7 @@ pub async fn run(command: BenchCommand) -> Result<()> {
 }
 
 fn manifests(path: &Path) -> Result<Vec<(PathBuf, serde_json::Value)>> {
-    let manifests = kelson_kubectl::manifest::read(path)?;
+    let manifests = kelson_kubectl::manifest::read_without_kustomization(path)?;
     Ok(manifests.into_iter().map(|manifest| (manifest.file, manifest.object)).collect())
 }
 

@@ -267,10 +267,11 @@ items:\r
 fn the_load_of_a_platform_team_is_compared_step_by_step_with_saved_crds() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     std::fs::write(folder.path().join("saved.yaml"), SAVED_CRDS).expect("a file");
+    std::fs::write(folder.path().join("kustomization.yaml"), "resources: [saved.yaml]").expect("a file");
     let crds = folder.path().display().to_string();
     let (success, output, said) =
         benchmark(&["platform", "--scale=0.002", "--crds", &crds, "--peer", KELSON, "-o=json"]);
-    assert!(success && said.contains("21/21 idle second"), "{said}");
+    assert!(success && said.contains("1 of 1 CRDs") && said.contains("21/21 idle second"), "{said}");
 
     let report: Value = serde_json::from_str(&output).expect("JSON");
     let steps = report["comparisons"].as_array().expect("comparisons");

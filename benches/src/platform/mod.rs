@@ -64,7 +64,9 @@ pub fn run(
             None => (1..=scaled(DEFINITIONS, scale)).map(Definition::generated).collect::<Result<_>>()?,
         };
         let share = if options.crds.is_some() { scale.min(1.0) } else { 1.0 };
-        let definitions = &definitions[..scaled(definitions.len(), share)];
+        let count = scaled(definitions.len(), share);
+        eprintln!("measuring with {count} of {} CRDs", definitions.len());
+        let definitions = &definitions[..count];
 
         let run = |side: Side| async move {
             let token = format!("{:032x}", rand::random::<u128>());

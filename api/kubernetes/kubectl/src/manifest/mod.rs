@@ -4,4 +4,4 @@ mod apply;
 mod read;
 
 pub use apply::apply;
-pub use read::{Manifest, read};
+pub use read::{Manifest, read, read_without_kustomization};

@@ -32,8 +32,22 @@ struct Document {
 /// # Errors
 /// If a file cannot be read, or a document is no object.
 pub fn read(path: &Path) -> Result<Vec<Manifest>> {
+    read_files(files(path)?)
+}
+
+/// [`read`] without the kustomization of a folder, which is no object of a cluster and often has no kind.
+///
+/// # Errors
+/// As for [`read`].
+pub fn read_without_kustomization(path: &Path) -> Result<Vec<Manifest>> {
+    let mut files = files(path)?;
+    files.retain(|file| file.file_stem().is_none_or(|stem| stem != "kustomization" && stem != "kustomizeconfig"));
+    read_files(files)
+}
+
+fn read_files(files: Vec<PathBuf>) -> Result<Vec<Manifest>> {
     let mut manifests = Vec::new();
-    for file in files(path)? {
+    for file in files {
         let objects = objects(&input::read(&file)?).with_context(|| file.display().to_string())?;
         manifests.extend(objects.into_iter().map(|object| Manifest { file: file.clone(), object }));
     }

@@ -27,7 +27,8 @@ BUGS = {
     "sticky-error": "endless-writes Site",
     "ignored-conflict": "different-field Deployment shop spec.template.spec.containers[server].image",
 }
-FIND_SECONDS = 120
+# The target of 120 s, and what the long wait of 65 s adds to the patience of 12 s.
+FIND_SECONDS = 120 + 53
 REPEATED_SHARE = 0.9
 # A replay waits for most of its time.
 CONCURRENT_REPLAYS = 5

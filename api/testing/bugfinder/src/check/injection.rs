@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::writes::{Write, WritePoint};
 use crate::faults::Rule;
 
-/// What goes wrong. Kinds that find more bugs come first.
+/// What goes wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum FaultKind {
@@ -33,6 +33,12 @@ pub enum FaultKind {
     Throttle,
     /// The leader cannot renew its lease.
     LoseLease,
+    /// A read that does not fill a cache fails with 500.
+    FailedRead,
+    /// The operator is down during two changes of a spec, and sees only their result.
+    MissedStep,
+    /// As a stale restart, but only custom resources are stale.
+    StaleSpec,
 }
 
 impl FaultKind {
@@ -47,6 +53,9 @@ impl FaultKind {
         Self::StaleRestart,
         Self::Throttle,
         Self::LoseLease,
+        Self::FailedRead,
+        Self::MissedStep,
+        Self::StaleSpec,
     ];
 
     /// The name in flags and reports.
@@ -62,6 +71,9 @@ impl FaultKind {
             Self::StaleRestart => "stale-restart",
             Self::Throttle => "throttle",
             Self::LoseLease => "lose-lease",
+            Self::FailedRead => "failed-read",
+            Self::MissedStep => "missed-step",
+            Self::StaleSpec => "stale-spec",
         }
     }
 
@@ -69,7 +81,7 @@ impl FaultKind {
         matches!(self, Self::StaleCache | Self::ExpiredWatch)
     }
 
-    /// Whether it can begin with a step.
+    /// Whether it can begin at a write, and with any step.
     pub(super) fn fits_step(self) -> bool {
         self.holds_watches() || self == Self::Outage
     }
@@ -86,7 +98,7 @@ impl FromStr for FaultKind {
     }
 }
 
-/// A fault at a write, or during a step. A stale restart has both.
+/// A fault at a request, or during a step. A stale restart has both, and so has a read after the start.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Injection {
     pub(super) kind: FaultKind,
@@ -95,9 +107,10 @@ pub struct Injection {
 }
 
 impl Injection {
-    /// The injector's rule. A fault with a step has none, because the run causes it.
+    /// The injector's rule. That of a read counts from its step on. The run causes other faults with a step itself.
     pub(super) fn rule(&self) -> Result<Option<Rule>> {
-        let (Some(point), None) = (&self.write, self.step) else { return Ok(None) };
+        let has_rule = self.step.is_none() || self.kind == FaultKind::FailedRead;
+        let Some(point) = self.write.as_ref().filter(|_| has_rule) else { return Ok(None) };
         let full = &point.pattern.resource;
         let (resource, subresource) = full.split_at(full.find('/').unwrap_or(full.len()));
         // In a rule, a resource without a group is that of any group.
@@ -110,6 +123,9 @@ impl Injection {
             FaultKind::StaleCache => format!("hold-watch of={resource} by=1h"),
             FaultKind::ExpiredWatch => "expire-watch of=* by=1h".into(),
             FaultKind::Outage => "crash".into(),
+            FaultKind::FailedRead => {
+                return Ok(Some(format!("error {} nth={}", point.pattern, point.occurrence).parse()?));
+            }
             kind => kind.name().into(),
         };
         Ok(Some(format!("{fault} {point}").parse()?))
@@ -129,11 +145,12 @@ impl FromStr for Injection {
 
     fn from_str(text: &str) -> Result<Injection> {
         const WRITE: &str = "verb=VERB resource=RESOURCE name=NAME write=N";
+        const READ: &str = "verb=get|list resource=RESOURCE name=NAME read=N";
         let mut words = text.split_whitespace();
         let kind: FaultKind = words.next().unwrap_or_default().parse()?;
         let pairs = Vec::from_iter(words.map(|word| word.split_once('=').unwrap_or((word, ""))));
         let number =
-            |text: &str| text.parse().ok().filter(|number| *number > 0).context("steps and writes count from 1");
+            |text: &str| text.parse().ok().filter(|number| *number > 0).context("steps and requests count from 1");
 
         let (step, rest) = match &pairs[..] {
             [("step", step), rest @ ..] => (Some(number(step)?), rest),
@@ -141,7 +158,12 @@ impl FromStr for Injection {
         };
         let write = match *rest {
             [] => None,
-            [("verb", verb), ("resource", resource), (key @ ("name" | "generate-name"), name), ("write", nth)] => {
+            [
+                ("verb", verb),
+                ("resource", resource),
+                (key @ ("name" | "generate-name"), name),
+                ("write" | "read", nth),
+            ] => {
                 let is_generated = key != "name";
                 let pattern = Write { verb: verb.into(), resource: resource.into(), name: name.into(), is_generated };
                 Some(WritePoint { pattern, occurrence: number(nth)? })
@@ -150,7 +172,12 @@ impl FromStr for Injection {
         };
 
         let name = kind.name();
+        let is_read = write.as_ref().is_some_and(|point| point.pattern.is_read());
         match kind {
+            FaultKind::FailedRead => ensure!(is_read, "expected `{name} [step=N] {READ}`"),
+            _ if is_read => bail!("{name} is no fault of a read; use failed-read"),
+            FaultKind::MissedStep => ensure!(step.is_some() && write.is_none(), "expected `{name} step=N`"),
+            FaultKind::StaleSpec => ensure!(step.is_some(), "expected `{name} step=N [{WRITE}]`"),
             FaultKind::StaleRestart => ensure!(step.is_some() && write.is_some(), "expected `{name} step=N {WRITE}`"),
             _ if kind.fits_step() => {
                 ensure!(step.is_some() != write.is_some(), "expected `{name} step=N` or `{name} {WRITE}`")

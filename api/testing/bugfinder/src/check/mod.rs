@@ -3,10 +3,13 @@
 //! [`search`] chooses the runs and gives each to a [`Runner`]. [`execute`] carries one out on a [`Fork`].
 //!
 //! Invariants:
-//! - A difference is reported only if it lasts, occurs in three runs, and is absent from clean runs that wait as long.
-//!   A replay trusts its first failing run.
+//! - A step ends only when the operator has settled, as `settling` defines it.
+//! - A difference is reported only if it has outlasted the long wait once, occurs in three runs, and is absent from
+//!   clean runs that wait for the patience. A replay trusts its first failing run.
 //! - No fault of a reported failure can be left out.
-//! - A run with a fault that did not fire is no pass.
+//! - A run with a fault that did not fire is no pass, nor is one that compares nothing.
+//! - Each kind of fault is in the plan, or the report says why not.
+//! - Each exit of the operator is a finding or a note, except that of a leader without its lease.
 //! - The same clean runs and seed give the same plan, and it has no run twice.
 
 mod driver;
@@ -14,18 +17,23 @@ mod fork;
 mod injection;
 mod leases;
 mod outcome;
+mod panics;
 mod plan;
+mod reads;
 mod search;
+mod settling;
+mod spec_changes;
 mod steps;
 mod supervisor;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod untried;
 mod writes;
 
 pub use driver::execute;
 pub use fork::{Fork, Operator};
 pub use injection::{FaultKind, Injection};
 pub use outcome::{RunOutcome, RunRequest};
-pub use search::{Runner, SearchOptions, search};
+pub use search::{NothingToCheck, Runner, SearchOptions, search};
 pub use steps::set_up;

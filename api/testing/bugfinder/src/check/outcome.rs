@@ -1,12 +1,14 @@
 //! The request for a run, and its outcome. Both can pass between processes of one build.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::injection::Injection;
+use super::reads::SeenRead;
+use super::settling::Waits;
 use super::writes::SeenWrite;
 use crate::oracle::{Baseline, Finding, Observation};
 use crate::report::Entry;
@@ -19,12 +21,25 @@ pub struct RunRequest {
     pub(super) baseline: Option<Arc<Baseline>>,
     pub(super) quiet_period: Duration,
     pub(super) patience: Duration,
+    /// How long a difference must last if its signature is neither known nor suspected.
+    pub(super) long_wait: Duration,
+    /// The longest pause of each step in the clean runs.
+    pub(super) pauses: BTreeMap<usize, Duration>,
     /// The longest idle time of each step in the clean runs.
     pub(super) usual_times: Vec<Duration>,
     /// Signatures of confirmed findings, for which less patience is enough.
     pub(super) known: BTreeSet<String>,
-    /// The step at which a clean run waits as long as one with a difference.
-    pub(super) slow_step: Option<usize>,
+    /// Signatures that have outlasted the long wait in a run with the same faults.
+    pub(super) suspected: BTreeSet<String>,
+    /// The steps at which a clean run waits for the patience.
+    pub(super) slow_steps: BTreeSet<usize>,
+}
+
+impl RunRequest {
+    pub(super) fn waits(&self, step: usize) -> Waits {
+        let pause = self.pauses.get(&step).copied().unwrap_or_default();
+        Waits { quiet_period: self.quiet_period, patience: self.patience, pause }
+    }
 }
 
 /// What one run has shown.
@@ -39,7 +54,21 @@ pub struct RunOutcome {
     pub(super) prevented: Option<String>,
     /// The idle time of each step that was begun.
     pub(super) times: Vec<Duration>,
+    /// The longest time without progress after which a step has gone on.
+    pub(super) pauses: BTreeMap<usize, Duration>,
+    /// The slow steps after which the cluster has never stopped making progress.
+    pub(super) endless_steps: BTreeSet<usize>,
+    /// The steps that wait for the absence of an object that has never existed.
+    pub(super) vacuous_steps: BTreeSet<usize>,
+    /// The messages of the differences that missed steps have excused.
+    pub(super) excused: BTreeSet<String>,
+    /// Whether the operator has let the patience pass without repeating a failed request.
+    pub(super) lacks_retry: bool,
+    /// The status of each exit that no fault calls for.
+    pub(super) exits: Vec<String>,
     pub(super) writes: Vec<SeenWrite>,
+    /// Only in the first clean runs.
+    pub(super) reads: Vec<SeenRead>,
     pub(super) uses: ApiUse,
     /// Empty without findings, like the log.
     pub(super) timeline: Vec<Entry>,
@@ -52,6 +81,9 @@ pub(super) struct ApiUse {
     pub watches: bool,
     pub leases: bool,
     pub stale_reads: bool,
+    pub stale_custom_reads: bool,
+    /// Whether it calls into pods.
+    pub calls: bool,
 }
 
 impl RunOutcome {

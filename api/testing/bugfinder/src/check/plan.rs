@@ -22,10 +22,11 @@ const STALE_RESTARTS: usize = 2;
 /// The faults of one run.
 pub(super) type Trial = Vec<Injection>;
 
-/// Each applicable fault at each write and step, those first that find most.
+/// Each applicable fault at each write, read and step, those first that find most.
 pub(super) fn systematic(
     scenario: &Scenario,
     points: &[(WritePoint, SeenWrite)],
+    reads: &[(WritePoint, usize)],
     uses: ApiUse,
     kinds: &[FaultKind],
 ) -> Vec<Trial> {
@@ -39,37 +40,83 @@ pub(super) fn systematic(
         *repetitions += 1;
 
         let at_write = |kind, step| Injection { kind, write: Some(point.clone()), step };
+        let has_faults = seen.step >= scenario.first_step_with_faults;
         let applies = |kind: &&FaultKind| match kind {
+            _ if !has_faults => false,
             FaultKind::Conflict => seen.has_precondition,
             FaultKind::Outage => scenario.next_action(seen.step).is_some(),
             // The leader notices the loss seconds later, so the exact write does not matter.
             FaultKind::LoseLease => uses.leases && is_first_of_step,
-            FaultKind::StaleRestart => false,
+            FaultKind::StaleRestart | FaultKind::StaleSpec | FaultKind::FailedRead | FaultKind::MissedStep => false,
             _ => true,
         };
         ranked.extend(kinds.iter().filter(applies).map(|kind| (rank, vec![at_write(*kind, None)])));
-        if seen.write.verb == "create" {
+        if has_faults && seen.write.verb == "create" {
             // The retry after the error does not find the object in the cache.
             ranked
                 .push((rank + 1, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
         }
         if uses.stale_reads && (is_first_of_step || is_first_deletion) {
-            let later = scenario.next_action(seen.step).into_iter().flat_map(|next| next..=scenario.steps.len());
-            let steps = later.filter(|step| scenario.has_checkpoint(*step)).take(STALE_RESTARTS);
+            let steps = later_checkpoints(scenario, seen.step);
             ranked.extend(steps.map(|step| (rank, vec![at_write(FaultKind::StaleRestart, Some(step))])));
         }
+
+        // Before this write the object is being deleted, and has the operator's finalizer.
+        let is_custom = |other: &SeenWrite| {
+            other.write.is_of_custom_resource() && scenario.last_action(other.step) == scenario.last_action(seen.step)
+        };
+        let ends_deletion = scenario.is_deletion(scenario.last_action(seen.step))
+            && is_custom(seen)
+            && !points[at + 1..].iter().any(|(_, later)| is_custom(later));
+        if uses.stale_custom_reads && ends_deletion {
+            let steps = later_checkpoints(scenario, seen.step);
+            ranked.extend(steps.map(|step| (0, vec![at_write(FaultKind::StaleSpec, Some(step))])));
+        }
     }
-    for step in (1..=scenario.steps.len()).filter(|step| !scenario.is_wait(*step)) {
-        let fitting = kinds.iter().filter(|kind| kind.fits_step());
-        ranked.extend(fitting.map(|&kind| (0, vec![Injection { kind, write: None, step: Some(step) }])));
+    for (point, step) in reads.iter().filter(|(_, step)| *step >= scenario.first_step_with_faults) {
+        let rank = 1 + 2 * usize::from(point.occurrence > 1) + 3 * usize::from(*step == 0);
+        let step = Some(*step).filter(|step| *step > 0);
+        ranked.push((rank, vec![Injection { kind: FaultKind::FailedRead, write: Some(point.clone()), step }]));
     }
+    ranked.extend(at_steps(scenario, uses, kinds).into_iter().map(|fault| (2, vec![fault])));
 
     let is_possible = |fault: &Injection| kinds.contains(&fault.kind) && (uses.watches || !fault.kind.holds_watches());
     let mut planned = BTreeSet::new();
     ranked.retain(|(_, trial)| trial.iter().all(is_possible) && planned.insert(trial.clone()));
-    // Faults at steps are few, and come first.
-    sort::by_key(&mut ranked, |(rank, trial)| trial[0].write.as_ref().map(|_| rank + fault_rank(trial[0].kind)));
+    // Faults that begin with a step are few, and come first.
+    let is_ranked = |fault: &Injection| fault.write.is_some() || fault.kind == FaultKind::StaleSpec;
+    sort::by_key(&mut ranked, |(rank, trial)| is_ranked(&trial[0]).then_some(rank + fault_rank(trial[0].kind)));
     ranked.into_iter().map(|(_, trial)| trial).collect()
+}
+
+/// The steps after which the operator restarts on a state from the given one.
+fn later_checkpoints(scenario: &Scenario, step: usize) -> impl Iterator<Item = usize> {
+    let later = scenario.next_action(step).into_iter().flat_map(|next| next..=scenario.steps.len());
+    let checkpoints = later.filter(|step| scenario.has_checkpoint(*step) && *step >= scenario.first_step_with_faults);
+    checkpoints.take(STALE_RESTARTS)
+}
+
+/// The faults that have a step, and no request.
+fn at_steps(scenario: &Scenario, uses: ApiUse, kinds: &[FaultKind]) -> Vec<Injection> {
+    let at_step = |kind, step| Injection { kind, write: None, step: Some(step) };
+    let mut faults = Vec::new();
+    for step in 1..=scenario.steps.len() {
+        let action = scenario.last_action(step);
+        let has_faults = |step: usize| step >= scenario.first_step_with_faults;
+        if action == step && has_faults(step) {
+            faults.extend(kinds.iter().filter(|kind| kind.fits_step()).map(|kind| at_step(*kind, step)));
+        }
+        if action == step && scenario.can_be_missed(step) && scenario.next_action(step).is_some_and(has_faults) {
+            faults.push(at_step(FaultKind::MissedStep, step));
+        }
+
+        let replaces_spec =
+            scenario.is_spec_change(action) && !scenario.is_deletion(action) && scenario.next_action(0) != Some(action);
+        if uses.stale_custom_reads && replaces_spec && scenario.has_checkpoint(step) && has_faults(step) {
+            faults.push(at_step(FaultKind::StaleSpec, step));
+        }
+    }
+    faults
 }
 
 /// A status is mostly computed anew in each reconciliation, and what an operator does at its start is repeated anyway.

@@ -21,6 +21,10 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time after which the setup ends although a container is not ready.
 const READINESS_TIMEOUT: Duration = Duration::from_secs(45);
 
+/// The error of a step that [`is_vacuous`].
+pub(super) const NEVER_EXISTS: &str = "no object ever has this name; correct the name or the step's `namespace`. To \
+    assert that an object is never created, use `run`";
+
 /// Why an attempt has failed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureCause {
@@ -63,6 +67,14 @@ pub(super) fn is_transient(step: &Step, cause: FailureCause) -> bool {
     }
 }
 
+/// Whether the step waits for the absence of an object that has never existed.
+pub(super) async fn is_vacuous(recorder: &Recorder, step: &Step) -> Result<bool> {
+    match &step.action {
+        Action::Wait(wait) if wait.absent => Ok(!recorder.has_seen(&step.namespace, &wait.object.name).await?),
+        _ => Ok(false),
+    }
+}
+
 /// Runs the setup of a scenario, and waits until the cluster is quiet.
 ///
 /// # Errors
@@ -78,6 +90,10 @@ pub async fn set_up(fork: &dyn Fork, scenario: &Scenario) -> Result<()> {
         if step.settles || number == scenario.setup.len() {
             settle(fork, &recorder, step.timeout).await.with_context(place)?;
         }
+    }
+
+    for (number, step) in (1..).zip(&scenario.setup) {
+        ensure!(!is_vacuous(&recorder, step).await?, "setup, step {number} ({step}): {NEVER_EXISTS}");
     }
 
     let began = Instant::now();

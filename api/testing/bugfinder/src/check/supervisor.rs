@@ -11,8 +11,10 @@ use super::fork::{Fork, Operator};
 use super::injection::{FaultKind, Injection};
 use super::leases;
 use super::outcome::RunRequest;
+use super::settling::{FailedRequests, Signs};
 use super::writes::Write;
 use crate::faults::{Fault, Plan};
+use crate::oracle::Recorder;
 use crate::report::{Entry, EntryKind};
 
 /// Time between two samples.
@@ -62,7 +64,23 @@ pub(super) struct Supervisor<'a> {
     watches: usize,
     exits: u32,
     last_change: Option<Instant>,
+    last_progress: Option<Instant>,
     quiet_since: Duration,
+    progress_at: Duration,
+    request_at: Duration,
+    /// The operator's requests so far, and the entries of the trace that `failed` has seen.
+    requests: u64,
+    traced: usize,
+    failed: FailedRequests,
+    is_recovering: bool,
+    /// The last sample, and the real time that the operator has slept since the last progress. Its timers run in
+    /// real time, of which a loaded machine makes less idle time.
+    sampled_at: Instant,
+    slept: Duration,
+    /// The longest such time after which the cluster has gone on.
+    pub longest_pause: Duration,
+    /// The status of each exit that no fault calls for.
+    pub exit_statuses: Vec<String>,
     /// Idle time since the start.
     pub now: Duration,
     pub fired: Vec<bool>,
@@ -78,7 +96,8 @@ impl<'a> Supervisor<'a> {
         operator: &'a mut dyn Operator,
         request: &'a RunRequest,
     ) -> Result<Supervisor<'a>> {
-        let rules = request.faults.iter().map(Injection::rule).collect::<Result<Vec<_>>>()?;
+        let from_start = |fault: &Injection| if fault.step.is_none() { fault.rule() } else { Ok(None) };
+        let rules = request.faults.iter().map(from_start).collect::<Result<Vec<_>>>()?;
         fork.injector().observe(operator.clients());
         fork.injector().set_plan(Plan::new(0, rules.iter().flatten().cloned().collect()));
 
@@ -94,7 +113,18 @@ impl<'a> Supervisor<'a> {
             watches: 0,
             exits: 0,
             last_change: None,
+            last_progress: None,
             quiet_since: Duration::ZERO,
+            progress_at: Duration::ZERO,
+            request_at: Duration::ZERO,
+            requests: 0,
+            traced: 0,
+            failed: FailedRequests::default(),
+            is_recovering: false,
+            sampled_at: Instant::now(),
+            slept: Duration::ZERO,
+            longest_pause: Duration::ZERO,
+            exit_statuses: Vec::new(),
             now: Duration::ZERO,
             fired: vec![false; rules.len()],
             events: Vec::new(),
@@ -110,11 +140,32 @@ impl<'a> Supervisor<'a> {
 
     pub fn record(&mut self, kind: EntryKind, text: impl Into<String>) {
         self.events.push(Entry { at: self.fork.injector().elapsed(), kind, text: text.into(), result: String::new() });
+        self.is_recovering |= matches!(kind, EntryKind::Fault | EntryKind::Crash);
         self.restart_quiet_time();
     }
 
     pub fn restart_quiet_time(&mut self) {
         self.quiet_since = self.now;
+        self.progress_at = self.now;
+        self.slept = Duration::ZERO;
+    }
+
+    /// The signs of work during a wait that began at `began`.
+    pub fn signs(&self, began: Duration) -> Signs {
+        Signs {
+            since_change: self.quiet_time(),
+            since_progress: self.now - self.progress_at,
+            since_request: self.now - self.request_at,
+            since_failure: self.failed.newest().map(|at| self.now - at),
+            waited: self.now - began,
+            is_recovering: self.is_recovering,
+        }
+    }
+
+    /// Takes the faults so far as answered. Returns whether a failed request has not been repeated.
+    pub fn end_recovery(&mut self) -> bool {
+        self.is_recovering = false;
+        self.failed.forget()
     }
 
     /// Idle time since the last change.
@@ -139,24 +190,51 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Takes a sample, one [`TICK`] or more after the last. Outages and holds end after the quiet time `recovery`.
-    pub async fn sample(&mut self, last_change: Instant, recovery: Duration) -> Result<()> {
+    pub async fn sample(&mut self, recorder: &Recorder, recovery: Duration) -> Result<()> {
+        let last_progress = recorder.last_progress();
+        let last_change = recorder.last_change();
         let activity = self.fork.injector().activity();
         let has_changed = self.last_change.replace(last_change) != Some(last_change);
-        let is_waiting = has_changed || !(self.fork.is_runnable() || self.operator.is_runnable());
+        let is_asleep = has_changed || !self.operator.is_runnable();
+        let interval = std::mem::replace(&mut self.sampled_at, Instant::now()).elapsed();
+        if is_asleep && activity.in_flight == 0 {
+            self.slept += interval;
+        }
+        let is_waiting = has_changed || is_asleep && !self.fork.is_runnable();
         self.now += if is_waiting { TICK } else { TICK / BUSY_DIVISOR };
         let has_new_watch =
             self.phase == Phase::Running && self.held_since.is_none() && activity.open_watches > self.watches;
         if has_new_watch {
             self.watches = activity.open_watches;
         }
-        if has_changed || has_new_watch {
+        // A new watch also ends a pause: controller-runtime opens one at its first read of a kind.
+        if self.last_progress.replace(last_progress) != Some(last_progress) || has_new_watch {
+            self.longest_pause = self.longest_pause.max(self.slept);
             self.restart_quiet_time();
+        } else if has_changed {
+            self.quiet_since = self.now;
+        }
+        if std::mem::replace(&mut self.requests, activity.requests) != activity.requests || activity.in_flight > 0 {
+            self.request_at = self.now;
         }
 
+        self.follow_requests();
         self.follow_rules().await?;
         self.follow_process(activity.requests).await?;
         self.lease_lost_at = self.lease_lost_at.filter(|at| self.now - *at < RENEW_DEADLINE);
         self.recover(recovery).await
+    }
+
+    fn follow_requests(&mut self) {
+        if self.rules.is_empty() {
+            return;
+        }
+        for request in self.fork.injector().requests_since(self.traced) {
+            self.traced += 1;
+            if self.failed.follow(request, self.now) {
+                self.restart_quiet_time();
+            }
+        }
     }
 
     /// Reacts to the rules that have fired since the last sample.
@@ -166,6 +244,7 @@ impl<'a> Supervisor<'a> {
                 continue;
             }
             self.restart_quiet_time();
+            self.is_recovering = true;
             if matches!(self.faults[at].kind, FaultKind::Crash | FaultKind::Outage) {
                 let _ = tokio::time::timeout(CRASH_TIMEOUT, self.fork.injector().crashed()).await;
             }
@@ -191,6 +270,10 @@ impl<'a> Supervisor<'a> {
             self.kill(&format!("the operator ends ({status})")).await;
             self.phase = Phase::BackOff { until: self.now + RESTART_DELAY * (1 << self.exits.min(MAX_EXITS)) };
             self.exits += 1;
+            let mut faults = self.faults.iter().zip(&self.fired);
+            if !faults.any(|(fault, fired)| *fired && fault.kind == FaultKind::LoseLease) {
+                self.exit_statuses.push(status.clone());
+            }
             self.crash_loop = (self.exits >= MAX_EXITS).then(|| format!("the operator keeps exiting ({status})"));
         }
         match self.phase {
@@ -232,6 +315,9 @@ impl<'a> Supervisor<'a> {
         self.operator.kill().await;
         self.phase = Phase::Down;
         self.lease_lost_at = None;
+        // The next process knows nothing of the failures of this one.
+        self.follow_requests();
+        self.failed.forget();
         self.expect_watches();
     }
 
@@ -251,13 +337,17 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Causes the faults that begin with a step.
-    pub async fn begin_step(&mut self, number: usize) {
+    pub async fn begin_step(&mut self, number: usize) -> Result<()> {
         self.exits = 0;
         if self.is_up() && !self.is_disturbed() {
             self.usual_watches = 0;
         }
         let faults = self.faults.iter().enumerate();
-        for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number) && fault.write.is_none()) {
+        for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number)) {
+            if let Some(rule) = fault.rule()? {
+                self.fork.injector().add_rule(rule);
+                self.rules.push(at);
+            }
             let of = "*".into();
             let by = Duration::from_secs(3600);
             self.fired[at] = match fault.kind {
@@ -265,12 +355,19 @@ impl<'a> Supervisor<'a> {
                 FaultKind::ExpiredWatch => {
                     self.hold(Fault::ExpireWatch { of, by }, "the operator's watches stall, and will expire")
                 }
-                _ => {
+                FaultKind::Outage => {
                     self.kill("the operator is killed, and stays down during the next step").await;
                     true
                 }
+                FaultKind::MissedStep => {
+                    self.kill("the operator is killed, and stays down during the next two steps").await;
+                    self.phase = Phase::DownUntilNextStep;
+                    true
+                }
+                _ => false,
             };
         }
+        Ok(())
     }
 
     /// Returns whether a watch was open.
@@ -280,25 +377,38 @@ impl<'a> Supervisor<'a> {
         self.fork.injector().disturb_watches(fault) > 0
     }
 
-    /// Causes a stale restart if one is due after this step, and returns whether it was.
-    pub async fn restart_stale(&mut self, number: usize) -> Result<bool> {
+    /// Causes a stale restart if one is due after this step, and returns its kind. `before_action` is the revision
+    /// from before the last step that has changed something.
+    pub async fn restart_stale(&mut self, number: usize, before_action: i64) -> Result<Option<FaultKind>> {
         let faults = self.faults.iter().enumerate();
         for (at, fault) in faults.filter(|(_, fault)| fault.step == Some(number)) {
-            let Some(point) = fault.write.as_ref().filter(|_| !self.fired[at]) else { continue };
-            let requests = self.fork.injector().trace().requests;
-            let mut matches =
-                requests.iter().filter(|one| Write::of(one).is_some_and(|write| point.pattern.matches(&write)));
-            let Some(request) = matches.nth(point.occurrence - 1) else { continue };
+            if self.fired[at] || !matches!(fault.kind, FaultKind::StaleRestart | FaultKind::StaleSpec) {
+                continue;
+            }
+            let (revision, moment) = match &fault.write {
+                Some(point) => {
+                    let requests = self.fork.injector().trace().requests;
+                    let mut matches =
+                        requests.iter().filter(|one| Write::of(one).is_some_and(|write| point.pattern.matches(&write)));
+                    let Some(request) = matches.nth(point.occurrence - 1) else { continue };
+                    (request.revision - 1, format!("the write at {:.2} s", request.at.as_secs_f64()))
+                }
+                None => (before_action, "the step".to_owned()),
+            };
 
             self.fired[at] = true;
             self.kill("the operator is killed").await;
-            self.fork.injector().rewind(request.revision - 1);
+            let stale = if fault.kind == FaultKind::StaleSpec {
+                self.fork.injector().rewind_custom_resources(revision);
+                "custom resources"
+            } else {
+                self.fork.injector().rewind(revision);
+                "state"
+            };
             self.held_since = Some(self.now);
-            let seconds = request.at.as_secs_f64();
-            let text = format!("its next API server has the state from before the write at {seconds:.2} s");
-            self.record(EntryKind::Fault, text);
-            return self.start_operator().await.map(|()| true);
+            self.record(EntryKind::Fault, format!("its next API server has the {stale} from before {moment}"));
+            return self.start_operator().await.map(|()| Some(fault.kind));
         }
-        Ok(false)
+        Ok(None)
     }
 }

@@ -6,8 +6,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::faults::TracedRequest;
+use crate::oracle::is_custom_group;
 
-/// A request that changes an object. As a pattern, its name can end with `*`.
+/// A request that changes an object, or a read that can fail. As a pattern, its name can end with `*`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Write {
     pub verb: String,
@@ -41,6 +42,15 @@ impl Write {
         Some(Write { verb: id.verb.to_string(), resource, name: id.name.clone(), is_generated: id.is_generated })
     }
 
+    pub fn is_read(&self) -> bool {
+        matches!(&*self.verb, "get" | "list")
+    }
+
+    /// Whether its resource belongs to a project other than Kubernetes.
+    pub fn is_of_custom_resource(&self) -> bool {
+        is_custom(self.resource.split('/').next().unwrap_or_default())
+    }
+
     pub fn matches(&self, write: &Write) -> bool {
         let has_name =
             self.name.strip_suffix('*').map_or(self.name == write.name, |start| write.name.starts_with(start));
@@ -51,7 +61,7 @@ impl Write {
     }
 
     /// Patterns that match this write, from the narrowest. A name is cut only after a separator.
-    fn patterns(&self) -> impl Iterator<Item = Write> {
+    pub fn patterns(&self) -> impl Iterator<Item = Write> {
         // Names of roles can have characters that the text of a rule cannot.
         let is_odd = |letter: char| !letter.is_ascii_alphanumeric() && !"-.:_".contains(letter);
         let plain = self.name.split(is_odd).next().unwrap_or_default();
@@ -61,11 +71,18 @@ impl Write {
     }
 }
 
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Write { verb, resource, name, is_generated } = self;
+        let key = if *is_generated { "generate-name" } else { "name" };
+        write!(f, "verb={verb} resource={resource} {key}={name}")
+    }
+}
+
 impl fmt::Display for WritePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Write { verb, resource, name, is_generated } = &self.pattern;
-        let key = if *is_generated { "generate-name" } else { "name" };
-        write!(f, "verb={verb} resource={resource} {key}={name} write={}", self.occurrence)
+        let key = if self.pattern.is_read() { "read" } else { "write" };
+        write!(f, "{} {key}={}", self.pattern, self.occurrence)
     }
 }
 
@@ -77,9 +94,19 @@ pub(super) fn is_lease(request: &TracedRequest) -> bool {
     request.resource == "leases.coordination.k8s.io"
 }
 
-/// Leases and Events are written independently of the operator's work.
+/// Takes a resource with its group.
+pub(super) fn is_custom(resource: &str) -> bool {
+    resource.split_once('.').is_some_and(|(_, group)| is_custom_group(group))
+}
+
+/// Whether the request goes on to a pod or a Service.
+pub(super) fn is_call(request: &TracedRequest) -> bool {
+    matches!(&*request.subresource, "exec" | "attach" | "portforward" | "proxy")
+}
+
+/// Leader election and Events are independent of the operator's work.
 pub(super) fn is_background(request: &TracedRequest) -> bool {
-    is_lease(request) || matches!(&*request.resource, "events" | "events.events.k8s.io")
+    is_lease(request) || request.is_leader_lock || matches!(&*request.resource, "events" | "events.events.k8s.io")
 }
 
 /// The writes of the longest run, each with the narrowest pattern that has a match in all runs. So names that the

@@ -72,8 +72,9 @@ struct Exchange<'a> {
 
 impl<'a> Exchange<'a> {
     fn begin(shared: &Arc<Shared>, request: InterceptedRequest<'a>) -> Exchange<'a> {
-        let subject = Subject::of(request);
+        let mut subject = Subject::of(request);
         let mut state = shared.state.lock();
+        state.recognize_leader_lock(&mut subject);
         let is_chosen = state.chooses(&subject.sender);
         let is_observed = subject.sender.is_in(&state.observed);
         let is_activity = state.is_activity(&subject);
@@ -172,6 +173,7 @@ impl Drop for Exchange<'_> {
                 name: subject.name.clone(),
                 has_precondition: subject.has_precondition,
                 may_be_stale: oldest_allowed(self.request).is_some(),
+                is_leader_lock: subject.is_leader_lock,
                 fault: progress.faults.pop(),
                 ..std::mem::take(&mut progress.traced)
             });

@@ -10,8 +10,8 @@ use kelson_kube::interceptor::{InterceptedRequest, Interceptor};
 use kelson_wire::store::Store;
 
 use super::exchange::{self, Answer};
-use super::rule::{Clients, Fault, Plan};
-use super::state::{DISTURBANCE, Shared};
+use super::rule::{Clients, Fault, Plan, Rule};
+use super::state::{DISTURBANCE, Rewind, Shared};
 use super::store::InterceptedStore;
 use super::subject::Sender;
 use super::trace::{Activity, Recording, Trace, TracedRequest};
@@ -50,6 +50,11 @@ impl Injector {
         });
     }
 
+    /// Adds a rule after those of the plan. It counts requests from now on.
+    pub(crate) fn add_rule(&self, rule: Rule) {
+        self.0.configure(|state| state.arm(state.rules.len() as u64, 0, rule));
+    }
+
     /// Holds, ends or expires the open watches of the observed clients from now on: those of the fault's resources, or
     /// all. Returns their number.
     pub fn disturb_watches(&self, fault: Fault) -> usize {
@@ -62,7 +67,12 @@ impl Injector {
     /// Until [`Injector::release_watches`], the observed clients meet a cache that stands at `revision`: reads that
     /// allow it get that state, and new watches deliver no changes.
     pub fn rewind(&self, revision: i64) {
-        self.0.state.lock().rewound = Some(revision);
+        self.0.state.lock().rewound = Some(Rewind { revision, is_only_custom: false });
+    }
+
+    /// [`Injector::rewind`] for custom resources only.
+    pub(crate) fn rewind_custom_resources(&self, revision: i64) {
+        self.0.state.lock().rewound = Some(Rewind { revision, is_only_custom: true });
     }
 
     /// The number of faults so far, for each rule.

@@ -28,5 +28,6 @@ mod watch;
 
 pub use injector::Injector;
 pub use rule::{Clients, Fault, Plan, Rule, WriteId};
+pub(crate) use subject::LEADER_ANNOTATION;
 pub use text::RuleError;
 pub use trace::{Activity, Trace, TracedRequest};

@@ -1,6 +1,6 @@
 //! The rules, watches and trace of one API server, and the faults that follow from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -17,6 +17,16 @@ use super::watch::WatchHandle;
 /// Stand for the id of a rule in the faults of watches that a program begins itself.
 pub(super) const DISTURBANCE: u64 = u64::MAX;
 const REWIND: u64 = u64::MAX - 1;
+/// Objects that are remembered as locks of leader election. Reads of further ones count as activity.
+const MAX_LEADER_LOCKS: usize = 64;
+
+/// A cache that stands still for the observed clients.
+#[derive(Clone, Copy)]
+pub(super) struct Rewind {
+    pub revision: i64,
+    /// Each resource has a cache of its own, so those of the built-in ones can be current.
+    pub is_only_custom: bool,
+}
 
 #[derive(Default)]
 pub(super) struct Shared {
@@ -50,8 +60,9 @@ pub(super) struct State {
     /// Present from a crash until the clients are resumed, which cancels it.
     pub outage: Option<CancellationToken>,
     pub has_crashed: bool,
-    /// The revision at which the cache stands still for the observed clients.
-    pub rewound: Option<i64>,
+    pub rewound: Option<Rewind>,
+    /// Resource, namespace and name.
+    leader_locks: BTreeSet<[String; 3]>,
     opened_watches: u64,
 }
 
@@ -68,6 +79,25 @@ impl State {
     /// Whether the requests of a client count as its [`Activity`].
     pub fn is_activity(&self, subject: &Subject) -> bool {
         subject.sender.is_in(&self.observed) && !subject.is_background()
+    }
+
+    /// Marks the reads of a lock of leader election. Only a write shows that an object is one.
+    pub fn recognize_leader_lock(&mut self, subject: &mut Subject) {
+        if !subject.is_leader_lock && self.leader_locks.is_empty() {
+            return;
+        }
+        let object = [subject.resource(), subject.namespace.clone(), subject.name.clone()];
+        if !subject.is_leader_lock {
+            subject.is_leader_lock = self.leader_locks.contains(&object);
+        } else if self.leader_locks.len() < MAX_LEADER_LOCKS {
+            self.leader_locks.insert(object);
+        }
+    }
+
+    /// The revision at which the cache stands still for a request.
+    fn rewound_for(&self, subject: &Subject) -> Option<i64> {
+        let rewind = self.rewound.filter(|rewind| subject.is_custom || !rewind.is_only_custom)?;
+        subject.sender.is_in(&self.observed).then_some(rewind.revision)
     }
 
     /// Adds a rule, which also applies to the watches that are open.
@@ -120,7 +150,7 @@ impl State {
     /// The revision of a stale read. `changes` are those that it may miss, oldest first.
     pub fn on_read(&mut self, subject: &Subject, changes: &[(i64, Instant)]) -> Option<(i64, Fault)> {
         let now = Instant::now();
-        if let Some(rewound) = self.rewound.filter(|_| subject.sender.is_in(&self.observed)) {
+        if let Some(rewound) = self.rewound_for(subject) {
             let (first_missed, arrived) = changes.iter().find(|(revision, _)| *revision > rewound)?;
             return Some((first_missed - 1, Fault::StaleRead { by: now - *arrived }));
         }
@@ -136,7 +166,7 @@ impl State {
     pub fn on_watch(&mut self, watch: &Arc<WatchHandle>) -> (u64, Vec<Fault>) {
         self.opened_watches += 1;
         self.watches.insert(self.opened_watches, watch.clone());
-        if self.rewound.is_some() && watch.subject.sender.is_in(&self.observed) {
+        if self.rewound_for(&watch.subject).is_some() {
             watch.begin(REWIND, &Fault::HoldWatch { of: String::new(), by: MAX_DURATION });
         }
         for armed in &self.rules {

@@ -18,6 +18,8 @@ const MAX_TEXT: usize = 512;
 /// A generated name has at most so many bytes of its prefix, and then so many random ones.
 const GENERATED_PREFIX: usize = 58;
 const GENERATED_SUFFIX: usize = 5;
+/// The annotation with which older versions of client-go elect a leader in a ConfigMap or in Endpoints.
+pub(crate) const LEADER_ANNOTATION: &str = "control-plane.alpha.kubernetes.io/leader";
 
 #[json_object]
 struct DeleteOptions {
@@ -76,7 +78,7 @@ pub(super) struct Subject {
     pub verb: &'static str,
     plural: String,
     group: String,
-    is_custom: bool,
+    pub is_custom: bool,
     pub subresource: String,
     pub namespace: String,
     pub name: String,
@@ -90,6 +92,8 @@ pub(super) struct Subject {
     pub is_typical_of_controller: bool,
     /// The holder and the duration of the Lease that the write renews.
     pub renewal: Option<(String, Duration)>,
+    /// Whether the object has the [`LEADER_ANNOTATION`].
+    pub is_leader_lock: bool,
 }
 
 impl Subject {
@@ -118,6 +122,7 @@ impl Subject {
             is_typical_of_controller: (request.verb() == "create" && has_controller(&body))
                 || (request.is_custom() && request.subresource() == "status"),
             renewal: None,
+            is_leader_lock: metadata.annotations().get(LEADER_ANNOTATION).is_some(),
         }
     }
 
@@ -162,9 +167,9 @@ impl Subject {
         self.plural == "leases" && self.group == "coordination.k8s.io"
     }
 
-    /// Whether the request is for Leases or Events, which also an idle operator writes.
+    /// Whether the request is for leader election or Events, which also an idle operator writes.
     pub fn is_background(&self) -> bool {
-        self.is_lease() || (self.plural == "events" && !self.is_custom)
+        self.is_lease() || self.is_leader_lock || (self.plural == "events" && !self.is_custom)
     }
 
     /// `pods` or `deployments.apps`.

@@ -49,6 +49,9 @@ pub struct TracedRequest {
     pub has_precondition: bool,
     /// Whether it is a read that allows an earlier state.
     pub may_be_stale: bool,
+    /// Whether its object serves leader election in the place of a Lease.
+    #[serde(default)]
+    pub is_leader_lock: bool,
     /// The last of its faults.
     pub fault: Option<Fault>,
 }
@@ -62,7 +65,7 @@ pub struct Trace {
     pub dropped: u64,
 }
 
-/// What the observed clients are doing, apart from Leases and Events.
+/// What the observed clients are doing, apart from leader election and Events.
 #[derive(Clone, Copy, Debug, Default)]
 #[non_exhaustive]
 pub struct Activity {

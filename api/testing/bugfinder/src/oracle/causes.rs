@@ -38,16 +38,12 @@ impl Symptom {
 /// The parents of each object in any of the runs.
 struct Ownership(BTreeMap<ObjectName, BTreeSet<ObjectName>>);
 
-fn without_group(name: &ObjectName) -> ObjectName {
-    ObjectName { group: String::new(), ..name.clone() }
-}
-
 impl Ownership {
     fn new(views: &[&View]) -> Ownership {
         let mut all: BTreeMap<ObjectName, BTreeSet<ObjectName>> = BTreeMap::new();
         for view in views {
             for (identity, group) in &view.groups {
-                let parents = all.entry(without_group(&identity.name)).or_default();
+                let parents = all.entry(identity.name.without_group()).or_default();
                 let name = identity.name.namespace.clone();
                 parents.insert(ObjectName { kind: "Namespace".to_owned(), name, ..ObjectName::default() });
                 for parent in group.lifetimes.iter().flat_map(|lifetime| &lifetime.parents) {
@@ -78,7 +74,7 @@ pub(super) fn fold(symptoms: Vec<Symptom>, views: &[&View]) -> Vec<Symptom> {
         return symptoms;
     }
     let ownership = Ownership::new(views);
-    let names = Vec::from_iter(symptoms.iter().map(|symptom| without_group(&symptom.identity.name)));
+    let names = Vec::from_iter(symptoms.iter().map(|symptom| symptom.identity.name.without_group()));
     let ancestors = Vec::from_iter(names.iter().map(|name| ownership.ancestors(name)));
 
     let explains = |cause: usize, effect: usize| {

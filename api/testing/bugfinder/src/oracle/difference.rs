@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fields::{self, Fields};
 use super::names::Patterns;
 use super::secrets::{HIDDEN, Secrets, digest};
+use super::traces;
 use super::view::{Identity, View};
 
 /// Most characters that a finding shows of a value, and how many of them precede the first difference.
@@ -35,7 +36,15 @@ pub(super) fn compare(identity: &Identity, run: &View, clean: &[View], secrets: 
     let variation = Variation::learn(&expected);
     let actual = variation.remove_from(&actual);
     let candidates = references.iter().zip(&expected);
-    let matched = candidates.map(|(view, objects)| (view, mismatches(&actual, &variation.remove_from(objects))));
+    let differing = |actual: &Fields, expected: &Fields| {
+        let values = |path: &str| [actual.get(path), expected.get(path)];
+        let is_excused = |path: &str| run.run.gap.is_of_spec() && traces::is_trace(&identity.name, path, values(path));
+        Vec::from_iter(
+            fields::differing(actual, expected).into_iter().filter(|path| !is_excused(path)).map(String::from),
+        )
+    };
+    let matched =
+        candidates.map(|(view, objects)| (view, mismatches(&actual, &variation.remove_from(objects), &differing)));
     let Some((reference, paths)) = matched.min_by_key(|(_, paths)| paths.len()) else { return BTreeMap::new() };
 
     // The elements of a list differ whenever one of their fields does.
@@ -51,6 +60,15 @@ pub(super) fn compare(identity: &Identity, run: &View, clean: &[View], secrets: 
         (path, description)
     });
     described.collect()
+}
+
+/// The paths whose values differ between clean runs.
+pub(super) fn varying_paths(identity: &Identity, clean: &[View]) -> Vec<String> {
+    let runs = Vec::from_iter(clean.iter().map(|view| contents(identity, view)));
+    if runs.windows(2).all(|pair| pair[0] == pair[1]) {
+        return Vec::new();
+    }
+    Variation::learn(&runs).paths.into_keys().filter(|path| !path.ends_with(ELEMENTS)).collect()
 }
 
 fn contents(identity: &Identity, view: &View) -> Vec<Fields> {
@@ -80,7 +98,7 @@ fn content(fields: &Fields, view: &View) -> Fields {
     content
 }
 
-fn shared_path(path: &str, view: &View) -> String {
+pub(super) fn shared_path(path: &str, view: &View) -> String {
     view.mask_references(&fields::without_positions(path))
 }
 
@@ -134,7 +152,11 @@ impl Variation {
 }
 
 /// Pairs equal objects, and then each other one with the closest. Yields the indices of a pair for each differing path.
-fn mismatches(actual: &[Fields], expected: &[Fields]) -> BTreeMap<String, (usize, usize)> {
+fn mismatches(
+    actual: &[Fields],
+    expected: &[Fields],
+    differing: &dyn Fn(&Fields, &Fields) -> Vec<String>,
+) -> BTreeMap<String, (usize, usize)> {
     let mut free = BTreeSet::from_iter(0..expected.len());
     let mut unequal = Vec::from_iter(0..actual.len());
     unequal.retain(|index| {
@@ -144,10 +166,10 @@ fn mismatches(actual: &[Fields], expected: &[Fields]) -> BTreeMap<String, (usize
 
     let mut found = BTreeMap::new();
     for index in unequal {
-        let candidates = free.iter().map(|other| (*other, fields::differing(&actual[index], &expected[*other])));
+        let candidates = free.iter().map(|other| (*other, differing(&actual[index], &expected[*other])));
         if let Some((other, paths)) = candidates.min_by_key(|(_, paths)| paths.len()) {
             free.remove(&other);
-            found.extend(paths.into_iter().map(|path| (path.to_owned(), (index, other))));
+            found.extend(paths.into_iter().map(|path| (path, (index, other))));
         }
     }
     found

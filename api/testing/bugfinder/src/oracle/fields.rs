@@ -12,6 +12,9 @@ use super::secrets::{HIDDEN, digest};
 /// are scalars that share a path, or objects with their position between two [`POSITION`] marks.
 pub(super) type Fields = BTreeMap<String, Vec<String>>;
 
+/// The path that marks a deleted object.
+pub(super) const DELETION: &str = "metadata.deletionTimestamp";
+
 const POSITION: char = '\u{1}';
 
 /// Paths that identify an object, or record how it reached its state.
@@ -37,6 +40,7 @@ const ALLOCATED: &[&str] = &[
     "endpoints.zone",
     "loadBalancer.ingress.ip",
     "labels.topology.kubernetes.io/zone",
+    "spec.nodeAffinity.required.nodeSelectorTerms.matchExpressions.values",
 ];
 
 pub(super) fn flatten(object: &Value) -> Fields {

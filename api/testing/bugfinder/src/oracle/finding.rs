@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// Most lines of details, and of consequences, in a finding. One more line counts the rest.
 const MAX_LINES: usize = 8;
 
-/// The kinds of findings, the most specific first.
+/// The kinds of findings. Reports have them in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -28,6 +28,14 @@ pub enum FindingKind {
     DifferentField,
     /// A step of the scenario failed or timed out.
     IncompleteStep,
+    /// A random value that all clean runs keep was replaced.
+    RegeneratedValue,
+    /// A random value was not renewed, or a copy differs from its source.
+    OutdatedValue,
+    /// The same spec has led to another state, because the operator has seen other specs before it.
+    HistoryDependence,
+    /// The operator has panicked.
+    Panic,
 }
 
 impl FindingKind {
@@ -43,6 +51,10 @@ impl FindingKind {
             FindingKind::MissedReplacement => "missed-replacement",
             FindingKind::DifferentField => "different-field",
             FindingKind::IncompleteStep => "incomplete-step",
+            FindingKind::RegeneratedValue => "regenerated-value",
+            FindingKind::OutdatedValue => "outdated-value",
+            FindingKind::HistoryDependence => "history-dependence",
+            FindingKind::Panic => "panic",
         }
     }
 }
@@ -78,6 +90,11 @@ impl Finding {
             details: Vec::new(),
             consequences: Vec::new(),
         }
+    }
+
+    pub(super) fn change_kind(&mut self, kind: FindingKind) {
+        self.signature = self.signature.replacen(self.kind.name(), kind.name(), 1);
+        self.kind = kind;
     }
 
     pub(super) fn shorten(&mut self) {

@@ -11,15 +11,21 @@ use kelson_objects::meta::ObjectMeta;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::fields::{self, Fields};
+use super::fields::{self, DELETION, Fields};
 use super::finding::FindingKind;
 use super::ignore::Ignore;
 use super::mask::mask;
 use super::names::{self, ObjectName};
-use super::observation::{Checkpoint, Lifetime, ObjectChange, Observation, StepEnd};
+use super::observation::{Checkpoint, LastChanges, LastState, Lifetime, ObjectChange, Observation, StepEnd};
+use super::relations;
+use crate::faults::LEADER_ANNOTATION;
 
 /// Most objects that a run may create or change. One more is an error.
 const MAX_LIFETIMES: usize = 50_000;
+/// Of these, the first so many keep their state from before their deletion.
+const MAX_LAST_STATES: usize = 2_000;
+/// Most names that are remembered, including those of ignored objects.
+const MAX_NAMES: usize = 200_000;
 
 /// Newest changes that are kept to explain endless writes, and the most fields that each names.
 const MAX_RECENT: usize = 2_000;
@@ -54,15 +60,22 @@ struct StoredObject {
 struct ChangedObject {
     lifetime: usize,
     fields: Fields,
+    changes: LastChanges,
 }
 
 pub(super) struct History {
     pub observation: Observation,
     pub last_change: Instant,
+    /// The same without changes of times, with which an idle operator shows that it lives.
+    pub last_progress: Instant,
+    /// The namespace and name of each object that has existed.
+    names: BTreeSet<(String, String)>,
     /// Both maps have the keys of the store.
     unchanged: BTreeMap<Bytes, StoredObject>,
     changed: BTreeMap<Bytes, ChangedObject>,
     changes: u64,
+    /// The newest change before the current step.
+    step_start: u64,
     recent: VecDeque<(Instant, ObjectChange)>,
     /// The start of the run, and the time of each checkpoint.
     step_starts: Vec<Instant>,
@@ -73,9 +86,12 @@ impl History {
         History {
             observation: Observation { rules: rules.to_vec(), ..Observation::default() },
             last_change: now,
+            last_progress: now,
+            names: BTreeSet::new(),
             unchanged: BTreeMap::new(),
             changed: BTreeMap::new(),
             changes: 0,
+            step_start: 0,
             recent: VecDeque::new(),
             step_starts: vec![now],
         }
@@ -102,30 +118,86 @@ impl History {
             object.name.kind
         );
 
-        let change = match self.take(&key) {
-            Some(old) => ObjectChange { lifetime: old.lifetime, effects: effects(&old.fields, &fields) },
+        let is_deleted = fields.contains_key(DELETION);
+        let old = self.take(&key);
+        if let Some(old) = old.as_ref().filter(|_| is_deleted) {
+            self.keep_last_state(old);
+        }
+
+        let number = self.changes + 1;
+        let mut changes = LastChanges { content: number, status: number };
+        let mut is_progress = true;
+        let change = match old {
+            Some(old) => {
+                let paths = progress(&old.fields, &fields);
+                let newest = |is_part: fn(&str) -> bool| paths.iter().any(|path| is_part(path)).then_some(number);
+                changes.content = newest(is_content).unwrap_or(old.changes.content);
+                changes.status = newest(is_status).unwrap_or(old.changes.status);
+                is_progress = !paths.is_empty();
+                ObjectChange { lifetime: old.lifetime, effects: effects(&old.fields, &fields) }
+            }
             None => ObjectChange { lifetime: self.begin(&object, &fields), effects: vec!["created".to_owned()] },
         };
+
         let lifetime = change.lifetime;
         if !change.effects.is_empty() {
             self.observation.lifetimes[lifetime].parents.extend(parents(&object, &fields));
-            self.record(change, fields.contains_key("metadata.deletionTimestamp"), now);
+            if self.record(change, is_deleted, now) && is_progress {
+                self.last_progress = now;
+            }
         }
-        self.changed.insert(key, ChangedObject { lifetime, fields });
+        self.changed.insert(key, ChangedObject { lifetime, fields, changes });
         Ok(())
     }
 
     pub fn delete(&mut self, key: &Bytes, now: Instant) {
         if let Some(old) = self.take(key) {
-            self.record(ObjectChange { lifetime: old.lifetime, effects: vec!["deleted".to_owned()] }, true, now);
+            self.keep_last_state(&old);
+            let change = ObjectChange { lifetime: old.lifetime, effects: vec!["deleted".to_owned()] };
+            if self.record(change, true, now) {
+                self.last_progress = now;
+            }
         }
     }
 
+    /// Whether an object of any kind has had this name, in the namespace or without one.
+    pub fn has_seen(&self, namespace: &str, name: &str) -> bool {
+        let is_known = |namespace: &str| self.names.contains(&(namespace.to_owned(), name.to_owned()));
+        is_known(namespace) || is_known("") || self.names.len() == MAX_NAMES
+    }
+
+    /// Whether a deleted object still exists. A pod ends without the operator, unless it has a finalizer.
+    pub fn is_finalizing(&self) -> bool {
+        self.changed.values().any(|ChangedObject { lifetime, fields, .. }| {
+            let is_pod = self.observation.lifetimes[*lifetime].name.is_core("Pod");
+            fields.contains_key(DELETION) && (!is_pod || fields.contains_key("metadata.finalizers"))
+        })
+    }
+
+    /// Keeps the state of an object that is about to be deleted, if no checkpoint has it.
+    fn keep_last_state(&mut self, old: &ChangedObject) {
+        let Observation { lifetimes, nodes, .. } = &mut self.observation;
+        let lifetime = &mut lifetimes[old.lifetime];
+        let is_transient = lifetime.initial.is_none() && lifetime.first_change > self.step_start;
+        if !is_transient || lifetime.deletion.is_some() || old.lifetime >= MAX_LAST_STATES {
+            return;
+        }
+
+        // The cluster completes these two kinds at its own pace.
+        let has_content = !lifetime.name.is_core("Pod") && !lifetime.name.is_core("PersistentVolumeClaim");
+        let mut content = fields::normalize(&lifetime.name, &old.fields, nodes);
+        let status = content.extract_if(.., |path, _| is_status(path)).collect();
+        content.retain(|path, _| has_content && is_content(path));
+        lifetime.last_state = Some(LastState { content, status, changes: old.changes });
+    }
+
     pub fn checkpoint(&mut self, step: &str, end: StepEnd, now: Instant) {
+        let existing = Vec::from_iter(self.changed.values().map(|object| (object.lifetime, &object.fields)));
+        let values = relations::track(&existing, &self.observation);
         let Observation { lifetimes, nodes, checkpoints, .. } = &mut self.observation;
-        let objects = self.changed.values().map(|ChangedObject { lifetime, fields }| {
-            (*lifetime, fields::normalize(&lifetimes[*lifetime].name, fields, nodes))
-        });
+        let objects = existing
+            .iter()
+            .map(|(lifetime, fields)| (*lifetime, fields::normalize(&lifetimes[*lifetime].name, fields, nodes)));
 
         let start = self.step_starts[checkpoints.len()];
         let middle = start + now.duration_since(start) / 2;
@@ -133,16 +205,28 @@ impl History {
         let late_changes = late.map(|(_, change)| change.clone()).collect();
 
         let step = step.to_owned();
-        checkpoints.push(Checkpoint { step, end, changes: self.changes, objects: objects.collect(), late_changes });
+        let objects = objects.collect();
+        checkpoints.push(Checkpoint { step, end, changes: self.changes, objects, values, late_changes });
         self.step_starts.push(now);
     }
 
     /// Replaces the newest checkpoint.
     pub fn retake(&mut self, end: StepEnd, now: Instant) {
-        if let Some(old) = self.observation.checkpoints.pop() {
-            self.step_starts.pop();
+        if let Some(old) = self.discard() {
             self.checkpoint(&old.step, end, now);
         }
+    }
+
+    /// Removes the newest checkpoint.
+    pub fn discard(&mut self) -> Option<Checkpoint> {
+        let old = self.observation.checkpoints.pop()?;
+        self.step_starts.pop();
+        Some(old)
+    }
+
+    /// Makes the newest checkpoint final.
+    pub fn begin_step(&mut self) {
+        self.step_start = self.observation.checkpoints.last().map_or(0, |checkpoint| checkpoint.changes);
     }
 
     /// `None` for ignored objects, and for records of the API server that are no objects. Generated names, nodes and
@@ -152,7 +236,11 @@ impl History {
         let header: Header = serde_json::from_slice(&text).ok()?;
         let group = header.api_version.split_once('/').map_or("", |(group, _)| group);
         let metadata = ObjectMeta::of(&header.metadata);
-        if metadata.name().is_empty() || UNCOMPARED.contains(&(group, &header.kind)) {
+        if self.names.len() < MAX_NAMES {
+            self.names.insert((metadata.namespace().to_owned(), metadata.name().to_owned()));
+        }
+        let is_leader_lock = metadata.annotations().get(LEADER_ANNOTATION).is_some();
+        if metadata.name().is_empty() || is_leader_lock || UNCOMPARED.contains(&(group, &header.kind)) {
             return None;
         }
 
@@ -197,7 +285,7 @@ impl History {
         }
 
         let is_ignored = |path: &str| self.observation.rules.iter().any(|rule| rule.covers_field(&object.name, path));
-        fields.retain(|path, _| path == "metadata.deletionTimestamp" || !is_ignored(&fields::without_positions(path)));
+        fields.retain(|path, _| path == DELETION || !is_ignored(&fields::without_positions(path)));
         fields
     }
 
@@ -208,7 +296,7 @@ impl History {
         let lifetime = self.begin(&object, &fields);
         let initial = fields::normalize(&object.name, &fields, &self.observation.nodes);
         self.observation.lifetimes[lifetime].initial = Some(initial);
-        Some(ChangedObject { lifetime, fields })
+        Some(ChangedObject { lifetime, fields, changes: LastChanges::default() })
     }
 
     fn begin(&mut self, object: &StoredObject, fields: &Fields) -> usize {
@@ -220,18 +308,20 @@ impl History {
             initial: None,
             first_change: self.changes + 1,
             deletion: None,
+            last_state: None,
         });
         self.observation.lifetimes.len() - 1
     }
 
-    fn record(&mut self, change: ObjectChange, is_deleted: bool, now: Instant) {
+    /// Returns whether a run waits for such changes.
+    fn record(&mut self, change: ObjectChange, is_deleted: bool, now: Instant) -> bool {
         self.changes += 1;
         let lifetime = &mut self.observation.lifetimes[change.lifetime];
         if is_deleted {
             lifetime.deletion.get_or_insert(self.changes);
         }
         if self.observation.rules.iter().any(|rule| rule.covers_finding(&lifetime.name, FindingKind::EndlessWrites)) {
-            return;
+            return false;
         }
 
         self.last_change = now;
@@ -239,7 +329,27 @@ impl History {
             self.recent.pop_front();
         }
         self.recent.push_back((now, change));
+        true
     }
+}
+
+fn is_status(path: &str) -> bool {
+    path.starts_with("status.")
+}
+
+fn is_content(path: &str) -> bool {
+    !is_status(path) && (!path.starts_with("metadata.") || path.starts_with("metadata.labels."))
+}
+
+/// The paths that differ in more than a time. The generation also grows with those.
+fn progress<'a>(old: &'a Fields, new: &'a Fields) -> Vec<&'a str> {
+    let masked = |fields: &Fields, path: &str| {
+        let values = fields.get(path).into_iter().flatten();
+        Vec::from_iter(values.map(|value| mask(value, &BTreeSet::new())))
+    };
+    let mut paths = fields::differing(old, new);
+    paths.retain(|path| *path != "metadata.generation" && masked(old, path) != masked(new, path));
+    paths
 }
 
 fn secret_values(fields: &mut Fields) -> impl Iterator<Item = &mut String> {

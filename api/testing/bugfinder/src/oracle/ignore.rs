@@ -53,6 +53,20 @@ impl Ignore {
         self.covers_object(&ObjectName { kind, namespace, name, ..ObjectName::default() })
     }
 
+    /// Whether a kind of finding that has no object is left out.
+    pub(crate) fn covers_kind(&self, kind: FindingKind) -> bool {
+        self.covers_finding(&ObjectName::default(), kind)
+    }
+
+    /// What the rule leaves out, for a report.
+    pub(super) fn describe(&self) -> String {
+        let Rule { kind, namespace, name, fields, findings } = &self.0;
+        let [kind, namespace, name] = [kind, namespace, name].map(|pattern| pattern.as_deref().unwrap_or("*"));
+        let parts = Vec::from_iter(fields.iter().map(String::as_str).chain(findings.iter().map(|kind| kind.name())));
+        let parts = if parts.is_empty() { "everything".into() } else { parts.join(", ") };
+        format!("{kind} {namespace}/{name}: {parts}")
+    }
+
     pub(super) fn covers_finding(&self, object: &ObjectName, kind: FindingKind) -> bool {
         self.0.findings.contains(&kind) && self.selects(object)
     }

@@ -9,9 +9,15 @@
 //! - Other generated names, ids, times, addresses, nodes and orders yield no finding.
 //! - One planted difference yields one finding, whose signature does not depend on any of these.
 //! - No finding contains a value of a Secret.
+//! - A random value may be any, but is kept, renewed and copied as in all clean runs.
+//! - Missed changes of a spec excuse records of the past, and no other difference.
+//! - An object that a step creates and deletes is compared as far as a status has vouched for it.
+//! - Whatever is left out of the comparison beyond the fixed masks is named by `Baseline::not_compared`.
 
 mod baseline;
 mod causes;
+mod comparison;
+mod coverage;
 mod difference;
 mod fields;
 mod finding;
@@ -22,13 +28,17 @@ mod mask;
 mod names;
 mod observation;
 mod recorder;
+mod relations;
 mod secrets;
 #[cfg(test)]
 mod tests;
+mod traces;
+mod transients;
 mod view;
 
 pub(crate) use baseline::Baseline;
 pub use finding::{Finding, FindingKind};
 pub use ignore::Ignore;
-pub(crate) use observation::{Observation, StepEnd};
+pub(crate) use names::is_custom_group;
+pub(crate) use observation::{Gap, Observation, StepEnd};
 pub(crate) use recorder::Recorder;

@@ -7,7 +7,8 @@ use kelson_objects::meta::ObjectMeta;
 use serde::{Deserialize, Serialize};
 
 /// Labels whose value ends with the hash of a pod template.
-const HASH_LABELS: [&str; 3] = ["pod-template-hash", "controller-revision-hash", "controller.kubernetes.io/hash"];
+pub(super) const HASH_LABELS: [&str; 3] =
+    ["pod-template-hash", "controller-revision-hash", "controller.kubernetes.io/hash"];
 
 /// Fewest digits of a hexadecimal word that counts as a hash or a time. The suffix of a CronJob's Jobs has as many.
 const MIN_HASH: usize = 8;
@@ -24,6 +25,15 @@ impl ObjectName {
     pub fn is_core(&self, kind: &str) -> bool {
         self.group.is_empty() && self.kind == kind
     }
+
+    pub fn without_group(&self) -> ObjectName {
+        ObjectName { group: String::new(), ..self.clone() }
+    }
+}
+
+/// Whether an API group belongs to a project other than Kubernetes.
+pub(crate) fn is_custom_group(group: &str) -> bool {
+    group.contains('.') && !group.ends_with(".k8s.io")
 }
 
 impl fmt::Display for ObjectName {
@@ -33,7 +43,7 @@ impl fmt::Display for ObjectName {
     }
 }
 
-fn is_separator(letter: char) -> bool {
+pub(super) fn is_separator(letter: char) -> bool {
     !letter.is_ascii_alphanumeric()
 }
 
@@ -50,6 +60,11 @@ pub(super) fn star_words(text: &str, is_chosen: &dyn Fn(&str) -> bool) -> String
         starred.push_str(&piece[word.len()..]);
     }
     starred
+}
+
+/// Replaces ordinals by `*`.
+pub(super) fn without_numbers(text: &str) -> String {
+    star_words(text, &|word| word.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
 fn is_hash(word: &str) -> bool {

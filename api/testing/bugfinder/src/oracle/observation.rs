@@ -8,6 +8,7 @@ use super::fields::Fields;
 use super::ignore::Ignore;
 use super::names::ObjectName;
 use super::secrets::Secrets;
+use crate::faults::TracedRequest;
 
 /// How a step of the scenario ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +20,35 @@ pub(crate) enum StepEnd {
     Failed(String),
 }
 
+/// How the operator's view of the steps differs from that in a clean run. A later variant excuses more.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Gap {
+    #[default]
+    None,
+    /// It was down from the middle of one change of a spec until the next one.
+    InterruptedSpec,
+    /// It has never seen one of the specs.
+    MissedSpec,
+    /// It has seen an earlier spec again.
+    RevertedSpec,
+    /// It has missed something else, such as a command or the end of a pod. No spec says what follows from that.
+    MissedEvent,
+}
+
+impl Gap {
+    pub(super) fn is_of_spec(self) -> bool {
+        !matches!(self, Gap::None | Gap::MissedEvent)
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Observation {
+    /// At the newest checkpoint.
+    pub(crate) gap: Gap,
+    /// Whether the first checkpoint is that of the operator's start.
+    pub(crate) has_start: bool,
+    /// The objects that the operator has written in reaction to a step, without their groups.
+    pub(super) written: BTreeSet<ObjectName>,
     /// The objects at the start.
     pub(super) initial: BTreeSet<ObjectName>,
     pub(super) lifetimes: Vec<Lifetime>,
@@ -32,6 +60,17 @@ pub(crate) struct Observation {
     pub(super) rules: Vec<Ignore>,
     /// The indices of the rules that have selected an object.
     pub(super) used_rules: BTreeSet<usize>,
+}
+
+impl Observation {
+    pub(crate) fn add_written(&mut self, request: &TracedRequest) {
+        let [kind, namespace, name] = [&request.kind, &request.namespace, &request.name].map(String::clone);
+        self.written.insert(ObjectName { kind, namespace, name, ..ObjectName::default() });
+    }
+
+    pub(super) fn is_written(&self, lifetime: &Lifetime) -> bool {
+        self.written.contains(&lifetime.name.without_group())
+    }
 }
 
 /// One object from its creation to its deletion. The numbers count the changes of the run, from 1.
@@ -48,6 +87,39 @@ pub(super) struct Lifetime {
     pub first_change: u64,
     /// The change that removed it or set its `deletionTimestamp`.
     pub deletion: Option<u64>,
+    /// Present if no checkpoint lies between its creation and its deletion.
+    pub last_state: Option<LastState>,
+}
+
+/// An object just before its deletion.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct LastState {
+    /// Its spec, data and labels.
+    pub content: Fields,
+    pub status: Fields,
+    pub changes: LastChanges,
+}
+
+/// The newest changes of an object that concerned more than a time.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct LastChanges {
+    pub content: u64,
+    pub status: u64,
+}
+
+/// A field of the object with this index of a lifetime.
+pub(super) type Place = (usize, String);
+
+/// A value that may be random, and the fields that have it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct TrackedValue {
+    pub digest: u64,
+    /// Whether it is a uid or an address.
+    pub is_allocated: bool,
+    /// The fields that consist of it.
+    pub sources: Vec<Place>,
+    /// The fields that contain it, including most sources.
+    pub copies: Vec<Place>,
 }
 
 /// The cluster after a step.
@@ -59,6 +131,7 @@ pub(super) struct Checkpoint {
     pub changes: u64,
     /// The objects that exist, each with the index of its lifetime.
     pub objects: Vec<(usize, Fields)>,
+    pub values: Vec<TrackedValue>,
     /// The changes in the second half of a step that did not settle.
     pub late_changes: Vec<ObjectChange>,
 }

@@ -57,6 +57,38 @@ impl Recorder {
         self.history.lock().last_change
     }
 
+    /// When any client last changed more than a time.
+    pub(crate) fn last_progress(&self) -> Instant {
+        self.history.lock().last_progress
+    }
+
+    /// Whether an object of any kind has had this name, in the namespace or without one.
+    pub(crate) async fn has_seen(&self, namespace: &str, name: &str) -> anyhow::Result<bool> {
+        self.catch_up().await?;
+        Ok(self.history.lock().has_seen(namespace, name))
+    }
+
+    /// Whether a deletion waits for a finalizer.
+    pub(crate) async fn is_finalizing(&self) -> anyhow::Result<bool> {
+        self.catch_up().await?;
+        Ok(self.history.lock().is_finalizing())
+    }
+
+    /// Makes the newest checkpoint final.
+    pub(crate) fn begin_step(&self) {
+        self.history.lock().begin_step();
+    }
+
+    /// Removes the newest checkpoint.
+    pub(crate) fn discard(&self) {
+        self.history.lock().discard();
+    }
+
+    /// The newest revision of the store.
+    pub(crate) async fn revision(&self) -> anyhow::Result<i64> {
+        Ok(self.store.get(PREFIX).await.context("cannot read the store's revision")?.revision)
+    }
+
     /// Captures the state after a step, with every write that was acknowledged before the call.
     pub(crate) async fn checkpoint(&self, step: &str, end: StepEnd) -> anyhow::Result<()> {
         self.catch_up().await?;
@@ -81,7 +113,7 @@ impl Recorder {
     }
 
     async fn catch_up(&self) -> anyhow::Result<()> {
-        let newest = self.store.get(PREFIX).await.context("cannot read the store's revision")?.revision;
+        let newest = self.revision().await?;
         let mut progress = self.progress.clone();
         for _ in 0..MAX_PROGRESS_REQUESTS {
             if progress.borrow().clone().map_err(anyhow::Error::msg)? >= newest {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::fields::{self, Fields};
+use super::fields::{self, DELETION, Fields};
 use super::mask::mask;
 use super::names::{ObjectName, Patterns, is_content_hash, star_words};
-use super::observation::{Checkpoint, Lifetime, Observation};
+use super::observation::{Checkpoint, LastState, Lifetime, Observation};
 
 /// Shortest random word of a name that is also masked in fields. A shorter one can equal a count or a port.
 const MIN_REFERENCE: usize = 5;
@@ -43,6 +43,8 @@ static EMPTY: Group<'static> = Group {
 pub(super) struct View<'a> {
     pub run: &'a Observation,
     pub checkpoint: &'a Checkpoint,
+    /// The checkpoint before the step.
+    pub previous: Option<&'a Checkpoint>,
     pub groups: BTreeMap<Identity, Group<'a>>,
     /// False if the judged run has no checkpoints for earlier steps, which then count as a part of this one.
     pub is_single_step: bool,
@@ -71,11 +73,13 @@ impl<'a> View<'a> {
         let checkpoint = &run.checkpoints[*steps.end()];
         let names = masked_names(run);
         let learnt = names.iter().flat_map(|name| patterns.random_words(name)).map(String::from).collect();
-        let step_start = run.checkpoints[..*steps.start()].last().map_or(0, |previous| previous.changes);
+        let previous = run.checkpoints[..*steps.start()].last();
+        let step_start = previous.map_or(0, |previous| previous.changes);
         let hashes = run.generated.iter().map(String::as_str).filter(|word| is_content_hash(word));
         let stable = hashes.filter(|word| all.iter().all(|other| other.generated.contains(*word))).collect();
         let is_single_step = steps.start() == steps.end();
-        let mut view = View { run, checkpoint, is_single_step, groups: BTreeMap::new(), step_start, learnt, stable };
+        let groups = BTreeMap::new();
+        let mut view = View { run, checkpoint, previous, is_single_step, groups, step_start, learnt, stable };
 
         // An object that the cluster creates while it starts can precede one recording and not another.
         let starts_alike =
@@ -106,7 +110,7 @@ impl<'a> View<'a> {
         group.deletions.extend(deletion);
 
         let Some(fields) = state else { return };
-        if fields.contains_key("metadata.deletionTimestamp") {
+        if fields.contains_key(DELETION) {
             let of_namespace = fields.get("spec.finalizers").filter(|_| lifetime.name.is_core("Namespace"));
             let finalizers = fields.get("metadata.finalizers").into_iter().chain(of_namespace).flatten();
             let finalizers = Vec::from_iter(finalizers.map(String::as_str));
@@ -143,6 +147,28 @@ impl<'a> View<'a> {
                 && !self.stable.contains(word)
                 && (self.run.generated.contains(word) || self.learnt.contains(word))
         })
+    }
+
+    /// The objects of a group that the step has created and deleted, oldest first.
+    pub fn transients(&self, identity: &Identity) -> Vec<(&'a Lifetime, &'a LastState)> {
+        let transient = |lifetime: &&'a Lifetime| {
+            let is_gone = lifetime.deletion.is_some_and(|change| change <= self.checkpoint.changes);
+            let state = lifetime.last_state.as_ref().filter(|_| is_gone && lifetime.first_change > self.step_start)?;
+            Some((*lifetime, state))
+        };
+        self.group(identity).lifetimes.iter().filter_map(transient).collect()
+    }
+
+    /// A view of one group, in which the objects that the step has created and deleted still exist.
+    pub fn before_cleanup(&self, identity: &Identity) -> View<'a> {
+        let live = self.transients(identity).into_iter().map(|(lifetime, state)| (lifetime, &state.content)).collect();
+        let groups = BTreeMap::from([(identity.clone(), Group { live, ..Group::default() })]);
+        View { groups, learnt: self.learnt.clone(), stable: self.stable.clone(), ..*self }
+    }
+
+    /// Whether the step has created an object of a group.
+    pub fn has_created(&self, identity: &Identity) -> bool {
+        self.group(identity).creations.iter().any(|change| *change > self.step_start)
     }
 
     /// The deletions of a group during the step.

@@ -29,6 +29,9 @@ impl Report {
                             (self.failure_section(index + 1, failure))
                         }
                         @if !self.runs.is_empty() { (self.runs_section()) }
+                        @for (title, sentences) in self.omissions() {
+                            section { h2 { (title) } ul { @for sentence in sentences { li { (sentence) } } } }
+                        }
                     }
                 }
             }

@@ -7,18 +7,20 @@ use super::summary::{Outcome, printable};
 use super::text::Terminal;
 
 impl Report {
-    /// The report as JUnit XML. Unconfirmed runs, and those that did not reach their fault, count as skipped.
+    /// The report as JUnit XML. Unconfirmed runs, and those that did not reach their fault, count as skipped,
+    /// as do the two lists of what was left out.
     pub fn junit(&self) -> String {
         let of_clean_runs = self.failures.iter().filter(|failure| !self.runs.iter().any(|run| run.has(failure)));
         let of_clean_runs = Vec::from_iter(of_clean_runs);
         let failures = self.count(Outcome::Failed) + usize::from(!of_clean_runs.is_empty());
         let errors = self.count(Outcome::Error) + usize::from(!self.has_evidence());
-        let skipped = self.count(Outcome::Unconfirmed) + self.count(Outcome::NotReached);
+        let omissions = self.omissions();
+        let skipped = self.count(Outcome::Unconfirmed) + self.count(Outcome::NotReached) + omissions.len();
         let time = format!("{:.3}", self.duration.as_secs_f64());
 
         let document = html! {
             testsuites name="kelson check" {
-                testsuite name=(self.scenario) tests=(self.runs.len() + 1) failures=(failures)
+                testsuite name=(self.scenario) tests=(self.runs.len() + 1 + omissions.len()) failures=(failures)
                     errors=(errors) skipped=(skipped) time=(time) {
                     "\n"
                     testcase classname=(self.scenario) name="clean runs" {
@@ -29,6 +31,12 @@ impl Report {
                         }
                     }
                     @for run in &self.runs { "\n" (self.test_case(run)) }
+                    @for (title, sentences) in &omissions {
+                        "\n"
+                        testcase classname=(self.scenario) name=(title.to_lowercase()) {
+                            skipped message=(sentences[0]) { (sentences.join("\n")) }
+                        }
+                    }
                     "\n"
                     system-out { (self.extent()) @for note in &self.notes { "\n" (note) } }
                 }

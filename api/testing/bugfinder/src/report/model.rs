@@ -28,6 +28,10 @@ pub struct Report {
     pub failures: Vec<Failure>,
     /// Remarks on the check as a whole.
     pub notes: Vec<String>,
+    /// A sentence for each fault or change that the check has left out, with the reason.
+    pub not_tried: Vec<String>,
+    /// The same for the parts of the state in which a bug would not show.
+    pub not_compared: Vec<String>,
 }
 
 /// A run with faults.

@@ -64,6 +64,12 @@ impl Report {
         counts
     }
 
+    /// The lists of what was left out, with their titles, unless they are empty.
+    pub(super) fn omissions(&self) -> Vec<(&'static str, &[String])> {
+        let lists = [("Not tried", &self.not_tried[..]), ("Not compared", &self.not_compared[..])];
+        lists.into_iter().filter(|(_, sentences)| !sentences.is_empty()).collect()
+    }
+
     pub(super) fn count(&self, outcome: Outcome) -> usize {
         self.runs.iter().filter(|run| run.outcome() == outcome).count()
     }

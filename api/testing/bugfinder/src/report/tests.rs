@@ -52,6 +52,8 @@ fn report(suffix: &str) -> Report {
         runs,
         failures: vec![failure],
         notes: vec![text("the time ran out")],
+        not_tried: vec![text("lose-lease: no Lease.")],
+        not_compared: vec![text("Secret a: its value.")],
     }
 }
 
@@ -76,6 +78,12 @@ Failure 1: leaked-object Job a
 FAULT     PASSED  FAILED  UNCONFIRMED  NOT REACHED  ERROR
 conflict       0       0            0            1      0
 crash          1       2            1            0      1
+
+Not tried:
+  lose-lease: no Lease.
+
+Not compared:
+  Secret a: its value.
 
 unconfirmed: crash at 1: leaked-object Job a
 error: crash at 1: no space
@@ -112,7 +120,7 @@ fn text_of_the_user_stays_text() {
 #[test]
 fn the_totals_of_junit_equal_its_cases_also_for_a_failed_clean_run() {
     let clean = Report { runs: Vec::new(), ..report("") };
-    for (xml, expected) in [(report("").junit(), [7, 2, 1, 2]), (clean.junit(), [1, 1, 0, 0])] {
+    for (xml, expected) in [(report("").junit(), [9, 2, 1, 4]), (clean.junit(), [3, 1, 0, 2])] {
         assert_eq!(["<testcase ", "<failure ", "<error ", "<skipped "].map(|tag| xml.matches(tag).count()), expected);
         for (total, count) in ["tests", "failures", "errors", "skipped"].iter().zip(expected) {
             assert!(xml.contains(&format!(" {total}=\"{count}\"")), "{xml}");
@@ -135,4 +143,14 @@ fn json_has_seconds_and_the_names_of_kinds() {
     assert_eq!(document["seconds"], 12.25);
     assert_eq!(failure["findings"][0]["kind"], "leaked-object");
     assert_eq!(failure["timeline"][3], json!({"seconds": 1.5, "kind": "crash", "text": "killed", "result": ""}));
+}
+
+#[test]
+fn each_format_lists_what_was_left_out() {
+    let sentences = |what: &str| Vec::from_iter((0..20).map(|number| format!("{what} {number}.")));
+    let report = Report { not_tried: sentences("fault"), not_compared: sentences("field"), ..report("") };
+    for document in [report.json(), report.html(), report.junit()] {
+        assert!(report.not_tried.iter().chain(&report.not_compared).all(|sentence| document.contains(sentence)));
+    }
+    assert!(report.text(false).contains("  fault 11.\n  And 8 more"));
 }

@@ -13,6 +13,9 @@ const MAX_ALIGNED: usize = 64;
 /// Most runs that are listed with an error, and as unconfirmed.
 const MAX_LISTED: usize = 5;
 
+/// Most lines of what was not tried, and of what was not compared.
+const MAX_OMISSIONS: usize = 12;
+
 /// Parameters of ANSI's "select graphic rendition".
 const PLAIN: &str = "";
 const BOLD: &str = "1";
@@ -36,6 +39,15 @@ impl Report {
             terminal.line(PLAIN, "");
         }
         terminal.table(self);
+        for (title, sentences) in self.omissions() {
+            terminal.line(BOLD, &format!("{title}:"));
+            sentences.iter().take(MAX_OMISSIONS).for_each(|sentence| terminal.line(PLAIN, &format!("  {sentence}")));
+            if sentences.len() > MAX_OMISSIONS {
+                let rest = sentences.len() - MAX_OMISSIONS;
+                terminal.line(PLAIN, &format!("  And {rest} more, which --html, --junit and -o json list."));
+            }
+            terminal.line(PLAIN, "");
+        }
 
         for outcome in [Outcome::Unconfirmed, Outcome::Error] {
             for run in self.runs.iter().filter(|run| run.outcome() == outcome).take(MAX_LISTED) {

@@ -1,6 +1,8 @@
+mod operators;
 mod planning;
 mod searching;
 mod settling;
+mod waiting;
 
 use super::writes::{SeenWrite, Write};
 use crate::scenario::Scenario;

@@ -9,9 +9,20 @@ use super::{scenario, seen};
 use crate::check::injection::{FaultKind, Injection};
 use crate::check::outcome::ApiUse;
 use crate::check::plan::{Trial, resize, shrink, systematic};
+use crate::check::reads::{self, MAX_REPETITIONS};
+use crate::check::untried;
 use crate::check::writes::{SeenWrite, points};
+use crate::faults::TracedRequest;
+use crate::scenario::Scenario;
 
-const EVERYTHING: ApiUse = ApiUse { watches: true, leases: true, stale_reads: true };
+const EVERYTHING: ApiUse =
+    ApiUse { watches: true, leases: true, stale_reads: true, stale_custom_reads: true, calls: false };
+
+fn life_of_a_site() -> Scenario {
+    let apply = "apply: {apiVersion: a.example/v1, kind: Site, metadata: {name: a}}";
+    let steps = [apply, "patch: {object: site/a, merge: {}}", "delete: site/a", apply, "delete: pod/a", "run: a"];
+    Scenario::parse(&format!("steps: [{}]", steps.join(", ")), "/".as_ref()).unwrap()
+}
 
 fn writes() -> impl Strategy<Value = Vec<SeenWrite>> {
     vec(
@@ -36,7 +47,7 @@ proptest! {
     #[test]
     fn a_plan_has_each_chosen_fault_wherever_it_applies(run in writes(), kinds in subsequence(FaultKind::ALL, 1..10)) {
         let points = points(&[&run]);
-        let plan = systematic(&scenario(), &points, EVERYTHING, &kinds);
+        let plan = systematic(&scenario(), &points, &[], EVERYTHING, &kinds);
         for fault in plan.iter().flatten() {
             prop_assert!(kinds.contains(&fault.kind));
             prop_assert_eq!(&fault.to_string().parse::<Injection>().unwrap(), fault);
@@ -52,7 +63,7 @@ proptest! {
 
     #[test]
     fn a_seed_gives_one_plan_without_repetitions(run in writes(), runs in 1..150_usize, seed: u64) {
-        let first = systematic(&scenario(), &points(&[&run]), EVERYTHING, FaultKind::ALL);
+        let first = systematic(&scenario(), &points(&[&run]), &[], EVERYTHING, FaultKind::ALL);
         let [plan, again] = [first.clone(), first.clone()].map(|mut plan| {
             resize(&mut plan, runs, seed);
             plan
@@ -61,6 +72,54 @@ proptest! {
         prop_assert!(plan.starts_with(&first[..runs.min(first.len())]));
         prop_assert!((runs.min(100)..=runs).contains(&plan.len()));
         prop_assert_eq!(BTreeSet::from_iter(&plan).len(), plan.len());
+    }
+
+    #[test]
+    fn each_kind_is_in_the_plan_or_in_the_report(run in writes(), kinds in subsequence(FaultKind::ALL, 1..13), has: [bool; 4], runs in 1..60_usize) {
+        let [watches, leases, stale_reads, stale_custom_reads] = has;
+        let uses = ApiUse { watches, leases, stale_reads, stale_custom_reads, calls: false };
+        let plan = systematic(&life_of_a_site(), &points(&[&run]), &[], uses, &kinds);
+        let report = untried::of_plan(&plan, runs, &kinds, uses, 0).join(" ");
+        for kind in FaultKind::ALL {
+            let is_planned = plan.iter().take(runs).flatten().any(|fault| fault.kind == *kind);
+            let is_named = report.split([' ', ',', ':']).any(|word| word == kind.name());
+            prop_assert_ne!(is_planned, is_named, "{}: {}", kind.name(), report);
+        }
+        for fault in plan.iter().flatten() {
+            prop_assert_eq!(&fault.to_string().parse::<Injection>().unwrap(), fault);
+        }
+    }
+
+    #[test]
+    fn each_read_beside_the_cache_is_failed_or_counted(trace in vec(("get|list|informer", "[ab]", 0..2_usize), 0..25)) {
+        let mut requests = Vec::new();
+        for (verb, name, step) in &trace {
+            let verbs = if verb == "informer" { vec!["list", "watch"] } else { vec![&**verb] };
+            requests.extend(verbs.into_iter().map(|verb| TracedRequest {
+                verb: verb.into(),
+                resource: "secrets".into(),
+                name: name.clone(),
+                revision: *step as i64,
+                ..TracedRequest::default()
+            }));
+        }
+        let seen = reads::seen(&requests, &|request| request.revision as usize);
+        let found = reads::points(&[&seen, &seen]);
+
+        let mut direct = Vec::from_iter(trace.iter().filter(|(verb, ..)| verb != "informer"));
+        direct.sort();
+        let expected: usize = direct.chunk_by(|left, right| left == right).map(|same| same.len().min(MAX_REPETITIONS)).sum();
+        prop_assert_eq!((found.points.len(), found.omitted), (expected, direct.len() - expected));
+        for (point, step) in &found.points {
+            let mut matches = seen.iter().filter(|one| one.step == *step && point.pattern.matches(&one.read));
+            prop_assert!(!matches.nth(point.occurrence - 1).unwrap().fills_cache);
+        }
+
+        let plan = systematic(&scenario(), &[], &found.points, EVERYTHING, &[FaultKind::FailedRead]);
+        prop_assert_eq!(plan.len(), expected);
+        for fault in plan.iter().flatten() {
+            prop_assert_eq!(&fault.to_string().parse::<Injection>().unwrap(), fault);
+        }
     }
 
     /// Bit N of `failing` says whether the subset with the bits of N fails.
@@ -79,7 +138,7 @@ proptest! {
     }
 
     #[test]
-    fn a_replay_is_refused_or_keeps_its_meaning(text in "(crash|outage|stale-restart)( step=[0-2])?( verb=(create|.) resource=[a/.*]{0,3} name=.{0,3} write=[0-2])?") {
+    fn a_replay_is_refused_or_keeps_its_meaning(text in "(crash|outage|stale-restart|stale-spec|failed-read|missed-step)( step=[0-2])?( verb=(create|get|.) resource=[a/.*]{0,3} name=.{0,3} (write|read)=[0-2])?") {
         if let Ok(fault) = text.parse::<Injection>() {
             prop_assert_eq!(fault.to_string().parse::<Injection>().unwrap(), fault);
         }
@@ -92,4 +151,22 @@ fn random_parts_of_names_are_left_out() {
     let points = points(&[&run(["web-main", "web-x1", "q7"]), &run(["web-main", "web-x2", "z9"])]);
     let found = Vec::from_iter(points.iter().map(|(point, _)| (&*point.pattern.name, point.occurrence)));
     assert_eq!(found, [("web-main", 1), ("web-*", 2), ("*", 3)]);
+}
+
+#[test]
+fn only_changes_of_a_spec_are_missed_or_reverted() {
+    let mut finalizer = seen("update", "a", 3);
+    finalizer.write.resource = "sites.a.example".into();
+    let points = points(&[&[finalizer.clone(), finalizer, seen("delete", "b", 3)]]);
+    let plan = systematic(&life_of_a_site(), &points, &[], EVERYTHING, &[FaultKind::MissedStep, FaultKind::StaleSpec]);
+    let expected = [
+        "missed-step step=1",
+        "missed-step step=2",
+        "missed-step step=3",
+        "stale-spec step=4 verb=update resource=sites.a.example name=a write=2",
+        "stale-spec step=5 verb=update resource=sites.a.example name=a write=2",
+        "stale-spec step=2",
+        "stale-spec step=4",
+    ];
+    assert_eq!(Vec::from_iter(plan.iter().flatten().map(Injection::to_string)), expected);
 }

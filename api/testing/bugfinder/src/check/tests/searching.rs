@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kelson_wire::model::ModelStore;
 use kelson_wire::store::Store;
@@ -60,6 +61,26 @@ fn has(request: &RunRequest, kind: FaultKind) -> bool {
     request.faults.iter().any(|fault| fault.kind == kind)
 }
 
+fn is_control(request: &RunRequest) -> bool {
+    request.baseline.is_some() && !request.slow_steps.is_empty()
+}
+
+#[tokio::test]
+async fn a_finding_gets_one_long_wait() {
+    let long_waits = Cell::new(0);
+    let leaks = |request: &RunRequest| {
+        let leaks = request
+            .faults
+            .iter()
+            .any(|fault| fault.to_string().ends_with("name=b write=1") && fault.kind == FaultKind::Crash);
+        assert_eq!(request.long_wait, Duration::from_secs(65));
+        long_waits.set(long_waits.get() + usize::from(leaks && request.suspected.is_empty()));
+        leaks
+    };
+    let report = check(SearchOptions { patience: Duration::from_secs(12), ..SearchOptions::default() }, &leaks).await;
+    assert_eq!((report.failures[0].reproduced, long_waits.get()), (3, 1));
+}
+
 #[tokio::test]
 async fn a_bug_that_needs_two_faults_is_reported_once_with_these_and_can_be_replayed() {
     let leaks = |request: &RunRequest| has(request, FaultKind::Crash) && has(request, FaultKind::Error);
@@ -85,7 +106,7 @@ async fn a_difference_that_does_not_repeat_is_no_failure() {
 #[tokio::test]
 async fn what_a_clean_run_does_when_it_waits_longer_is_no_failure() {
     let report =
-        check(SearchOptions::default(), &|request| has(request, FaultKind::Crash) || request.slow_step.is_some()).await;
+        check(SearchOptions::default(), &|request| has(request, FaultKind::Crash) || is_control(request)).await;
     assert!(report.failures.is_empty());
     assert!(report.notes[0].starts_with("Clean runs differ"), "{:?}", report.notes);
 }
@@ -94,6 +115,7 @@ async fn what_a_clean_run_does_when_it_waits_longer_is_no_failure() {
 async fn a_fault_that_did_not_fire_is_no_pass() {
     let report = check(SearchOptions::default(), &|_| false).await;
     assert_eq!(Vec::from_iter(report.runs.iter().filter(|run| !run.injected).map(|run| &run.fault)), ["throttle"; 3]);
+    assert_eq!(report.not_tried.iter().filter(|sentence| sentence.starts_with("throttle verb=")).count(), 3);
 }
 
 #[tokio::test]
@@ -101,4 +123,5 @@ async fn fail_fast_leaves_the_rest_of_the_plan_out() {
     let options = SearchOptions { fail_fast: true, runs: Some(40), ..SearchOptions::default() };
     let report = check(options, &|request| has(request, FaultKind::Crash)).await;
     assert!(report.failures.len() == 1 && report.runs.len() < 20, "{report:?}");
+    assert!(report.not_tried.iter().any(|sentence| sentence.contains("of 40 planned runs")), "{report:?}");
 }

@@ -1,5 +1,7 @@
 //! The oracle's invariants, on an application whose incidental values follow from a seed.
 
+mod relations;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -152,6 +154,7 @@ impl Cluster {
 
     fn end(&mut self, step: &str, end: StepEnd) -> Observation {
         self.history.checkpoint(step, end, self.now);
+        self.history.begin_step();
         serde_json::from_str(&serde_json::to_string(&self.history.observation).unwrap()).unwrap()
     }
 }

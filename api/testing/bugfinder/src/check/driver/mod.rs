@@ -1,5 +1,8 @@
 //! One run: takes the steps of the scenario, and compares the state whenever the cluster has settled.
 
+mod finish;
+mod settle;
+
 use std::pin::pin;
 use std::time::Duration;
 
@@ -7,17 +10,16 @@ use anyhow::{Error, Result, anyhow, bail};
 use tokio::time::{sleep, timeout};
 
 use super::fork::{Fork, Operator};
-use super::outcome::{ApiUse, RunOutcome, RunRequest};
+use super::injection::FaultKind;
+use super::outcome::{RunOutcome, RunRequest};
+use super::panics;
+use super::settling::CAUTION;
 use super::steps::{self, FailureCause, RETRY_INTERVAL};
 use super::supervisor::{Supervisor, TICK};
-use super::timeline;
-use super::writes::{SeenWrite, Write, is_lease};
-use crate::oracle::{Finding, FindingKind, Recorder, StepEnd};
+use crate::oracle::{Finding, FindingKind, Gap, Observation, Recorder, StepEnd};
 use crate::report::EntryKind;
 use crate::scenario::{ObjectClient, Scenario, Step};
 
-/// A run that does not know the expected state waits for so many quiet periods.
-const CAUTION: u32 = 4;
 /// Longest idle time until the operator is ready, and then until it is quiet.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Lines of the log in the error of an operator that does not start.
@@ -42,14 +44,22 @@ struct Driver<'a> {
     number: usize,
     /// When each step began, by the clock of the trace.
     beginnings: Vec<Duration>,
-    times: Vec<Duration>,
+    /// The same for the current step in idle time, and the operator's changes until then.
+    began: Duration,
+    earlier_changes: u64,
+    /// The revision from before the last step that has changed something.
+    before_action: i64,
     /// The idle time from which the step's timeout counts.
     undisturbed_since: Duration,
     /// Whether the current step has a checkpoint already.
     is_recorded: bool,
-    /// Whether an outage has kept the operator from finishing a step, and the state has differed since.
-    has_skipped: bool,
-    prevented: Option<String>,
+    /// The end of the long wait, once it has begun.
+    prolonged_until: Option<Duration>,
+    /// What the operator has missed. It is forgotten when the state equals that of a clean run.
+    gap: Gap,
+    panic: Option<Finding>,
+    /// The parts that are known before the end.
+    outcome: RunOutcome,
 }
 
 /// Runs the steps until the first lasting difference. The caller ends the operator.
@@ -72,20 +82,34 @@ pub async fn execute(
         request,
         number: 0,
         beginnings: Vec::new(),
-        times: Vec::new(),
+        began: Duration::ZERO,
+        earlier_changes: 0,
+        before_action: 0,
         undisturbed_since: Duration::ZERO,
         is_recorded: false,
-        has_skipped: false,
-        prevented: None,
+        prolonged_until: None,
+        gap: Gap::None,
+        panic: None,
+        outcome: RunOutcome::default(),
     };
 
     for number in 0..=scenario.steps.len() {
-        let began = driver.supervisor.now;
         let findings = driver.take_step(number).await?;
-        driver.times.push(driver.supervisor.now - began);
+        driver.end_step();
         if let Some(findings) = findings {
             return Ok(driver.finish(findings));
         }
+    }
+
+    for (number, step) in (1..).zip(&scenario.steps) {
+        if steps::is_vacuous(&driver.recorder, step).await? {
+            driver.outcome.vacuous_steps.insert(number);
+        }
+    }
+    let baseline = request.baseline.as_ref().filter(|_| !request.faults.is_empty());
+    if baseline.is_some_and(|baseline| baseline.is_empty_for(&driver.observation())) {
+        let why = "the comparison: the objects were deleted before they had the status of the clean runs";
+        driver.outcome.prevented = Some(why.into());
     }
     Ok(driver.finish(Vec::new()))
 }
@@ -95,37 +119,76 @@ impl<'a> Driver<'a> {
     async fn take_step(&mut self, number: usize) -> Result<Option<Vec<Finding>>> {
         self.number = number;
         self.is_recorded = false;
+        self.prolonged_until = None;
+        self.began = self.supervisor.now;
         self.undisturbed_since = self.supervisor.now;
+        self.earlier_changes = self.fork.injector().activity().changes;
         self.beginnings.push(self.fork.injector().elapsed());
+        self.recorder.begin_step();
         let performed = match self.scenario.step(number) {
             Some(step) => self.perform(step).await?,
             None => self.await_start().await?,
         };
 
         match performed {
-            Performed::Failed(why) => return self.judge(StepEnd::Failed(why)).await.map(Some),
+            Performed::Failed(why) => {
+                let findings = self.judge(StepEnd::Failed(why.clone())).await?;
+                if !self.awaits_trace(&findings) {
+                    return Ok(Some(findings));
+                }
+                self.outcome.prevented = Some(self.describe(&why));
+                return Ok(Some(Vec::new()));
+            }
             Performed::Prevented(why) => {
-                self.prevented = Some(self.describe(&why));
-                self.supervisor.fired.fill(false);
+                self.outcome.prevented = Some(self.describe(&why));
                 return Ok(Some(Vec::new()));
             }
             Performed::Done if !self.scenario.has_checkpoint(number) => return Ok(None),
             Performed::Done => {}
         }
+
         let mut findings = self.settle().await?;
-        while findings.is_empty() && self.is_recorded && self.supervisor.restart_stale(number).await? {
+        while findings.is_empty()
+            && self.is_recorded
+            && let Some(kind) = self.supervisor.restart_stale(number, self.before_action).await?
+        {
+            if kind == FaultKind::StaleSpec {
+                self.gap = self.gap.max(Gap::RevertedSpec);
+            }
             findings = self.settle().await?;
         }
         Ok(Some(findings).filter(|findings| !findings.is_empty()))
     }
 
+    /// Whether a `wait` has failed although the state is right. It then expects a trace of the usual history.
+    fn awaits_trace(&self, findings: &[Finding]) -> bool {
+        matches!(self.gap, Gap::MissedSpec | Gap::RevertedSpec)
+            && self.scenario.is_wait(self.number)
+            && self.supervisor.crash_loop.is_none()
+            && findings.iter().all(|finding| finding.kind == FindingKind::IncompleteStep)
+    }
+
+    fn end_step(&mut self) {
+        // The wait of a slow step for late work is no part of its usual time.
+        let signs = self.supervisor.signs(self.began);
+        let surplus = signs.since_progress.saturating_sub(self.request.waits(self.number).cautious());
+        let is_slow = self.request.slow_steps.contains(&self.number);
+        self.outcome.times.push(if is_slow { signs.waited.saturating_sub(surplus) } else { signs.waited });
+
+        if self.panic.is_none() && !self.scenario.ignore.iter().any(|rule| rule.covers_kind(FindingKind::Panic)) {
+            let step = self.scenario.label(self.number);
+            let redact = |text: &str| self.recorder.redact(text);
+            self.panic = panics::find(&self.supervisor.log(), &self.supervisor.exit_statuses, &step, &redact);
+        }
+    }
+
     async fn sample(&mut self, recovery: Duration) -> Result<()> {
-        self.supervisor.sample(self.recorder.last_change(), recovery).await?;
+        self.supervisor.sample(&self.recorder, recovery).await?;
         if self.scenario.next_action(self.number).is_none() {
             self.supervisor.end_outage();
         }
         // A cluster that never becomes quiet must not prolong an outage for ever.
-        let spent = self.supervisor.now - self.times.iter().sum::<Duration>();
+        let spent = self.supervisor.now - self.began;
         if self.supervisor.is_disturbed() && spent < self.timeout() {
             self.undisturbed_since = self.supervisor.now;
         }
@@ -144,25 +207,42 @@ impl<'a> Driver<'a> {
     /// With faults, a step may take the patience longer than twice its usual time. A restart adds the time of a start.
     fn is_overdue(&self) -> bool {
         let usual = |number| self.request.usual_times.get(number).copied().filter(|_| !self.request.faults.is_empty());
+        if let Some(until) = self.prolonged_until {
+            return self.supervisor.now > until + 2 * usual(self.number).unwrap_or_default();
+        }
         let limit = usual(self.number).zip(usual(0)).map(|(step, start)| 2 * step + start + self.request.patience);
         self.supervisor.now - self.undisturbed_since > limit.unwrap_or(self.timeout())
     }
 
     /// Whether the rest of the step is left out, because the operator stays down.
-    fn skips(&mut self) -> bool {
-        let skips = self.supervisor.is_down_until_next_step();
-        self.has_skipped |= skips;
-        skips
+    async fn skips(&mut self) -> Result<bool> {
+        if !self.supervisor.is_down_until_next_step() {
+            return Ok(false);
+        }
+        // The next step relies on the end of a deletion: applying to an object that is about to go has no effect.
+        if self.recorder.is_finalizing().await? {
+            self.supervisor.end_outage();
+            return Ok(false);
+        }
+
+        let action = Some(self.scenario.last_action(self.number));
+        let is_whole =
+            self.request.faults.iter().any(|fault| fault.kind == FaultKind::MissedStep && fault.step == action);
+        let of_spec = if is_whole { Gap::MissedSpec } else { Gap::InterruptedSpec };
+        self.gap = self.gap.max(if self.scenario.can_be_missed(self.number) { of_spec } else { Gap::MissedEvent });
+        self.discard_checkpoint();
+        Ok(true)
     }
 
     async fn await_start(&mut self) -> Result<Performed> {
-        while !self.supervisor.is_up() && !self.skips() {
+        while !self.supervisor.is_up() && !self.skips().await? {
             self.tick().await?;
-            let late = self
-                .is_overdue()
-                .then(|| "the operator does not call the API server of $KUBECONFIG, or is not ready".into());
-            if let Some(why) = self.supervisor.crash_loop.clone().or(late) {
+            if let Some(why) = self.supervisor.crash_loop.clone() {
                 return self.fail_start(why).map(Performed::Failed);
+            }
+            let why = "the operator does not call the API server of $KUBECONFIG, or is not ready";
+            if self.is_overdue() && !self.waits_longer(StepEnd::Failed(why.into())).await? {
+                return self.fail_start(why.into()).map(Performed::Failed);
             }
         }
         Ok(Performed::Done)
@@ -180,11 +260,14 @@ impl<'a> Driver<'a> {
 
     async fn perform(&mut self, step: &'a Step) -> Result<Performed> {
         let is_wait = self.scenario.is_wait(self.number);
-        if is_wait && self.skips() {
+        if is_wait && self.skips().await? {
             return Ok(Performed::Done);
         }
+        if !is_wait {
+            self.before_action = self.recorder.revision().await?;
+        }
         self.supervisor.end_outage();
-        self.supervisor.begin_step(self.number).await;
+        self.supervisor.begin_step(self.number).await?;
 
         self.supervisor.record(EntryKind::Step, self.scenario.label(self.number));
 
@@ -201,10 +284,14 @@ impl<'a> Driver<'a> {
             if is_refused {
                 return Ok(if self.is_prevented(cause) { Performed::Prevented(why) } else { Performed::Failed(why) });
             }
-            if let Some(why) = self.supervisor.crash_loop.clone().or(self.is_overdue().then_some(why)) {
+            if let Some(why) = self.supervisor.crash_loop.clone() {
                 return Ok(Performed::Failed(why));
             }
-            if is_wait && self.skips() {
+            let can_repeat = steps::is_transient(step, cause);
+            if self.is_overdue() && !(can_repeat && self.waits_longer(StepEnd::Failed(why.clone())).await?) {
+                return Ok(Performed::Failed(why));
+            }
+            if is_wait && self.skips().await? {
                 return Ok(Performed::Done);
             }
 
@@ -222,7 +309,7 @@ impl<'a> Driver<'a> {
     /// Whether a step has failed before the operator could recover from a fault.
     fn is_prevented(&self, cause: FailureCause) -> bool {
         let is_away = self.supervisor.is_disturbed() || !self.supervisor.is_up() || cause == FailureCause::WebhookDown;
-        self.has_skipped || is_away && self.supervisor.fired.contains(&true)
+        self.gap != Gap::None || is_away && self.supervisor.fired.contains(&true)
     }
 
     /// Supervises the operator during one attempt, and returns why that has failed.
@@ -239,108 +326,37 @@ impl<'a> Driver<'a> {
             if !is_wait && self.supervisor.quiet_time() >= recovery {
                 self.supervisor.end_outage();
             }
-            if !is_wait && self.is_overdue() {
-                return Ok(Some(anyhow!("the step did not end in time")));
+            let why = "the step did not end in time";
+            if !is_wait && self.is_overdue() && !self.waits_longer(StepEnd::Failed(why.into())).await? {
+                return Ok(Some(anyhow!(why)));
             }
         }
     }
 
-    /// Waits until the cluster is quiet in the expected state, or has stayed in another one for long.
-    async fn settle(&mut self) -> Result<Vec<Finding>> {
-        self.supervisor.restart_quiet_time();
-        let mut needed = Duration::ZERO;
-        loop {
-            self.tick().await?;
-            if let Some(why) = self.supervisor.crash_loop.clone() {
-                return self.judge(StepEnd::Failed(self.fail_start(why)?)).await;
-            }
-            let quiet = self.supervisor.quiet_time();
-            if quiet.is_zero() && self.is_overdue() {
-                return self.judge(StepEnd::Busy).await;
-            }
-            if quiet < self.request.quiet_period {
-                needed = Duration::ZERO;
-                continue;
-            }
-            if self.skips() {
-                return Ok(Vec::new());
-            }
-            if !self.supervisor.is_up() || self.supervisor.is_disturbed() {
-                if self.is_overdue() && quiet > self.request.patience {
-                    return self.judge(StepEnd::Failed("the operator does not become ready again".into())).await;
-                }
-                continue;
-            }
-
-            if quiet >= needed {
-                let findings = self.judge(StepEnd::Settled).await?;
-                needed = self.needed_quiet_time(&findings);
-                if quiet >= needed {
-                    self.has_skipped = self.has_skipped && !self.is_as_expected();
-                    return Ok(findings);
-                }
-            }
+    fn discard_checkpoint(&mut self) {
+        if std::mem::take(&mut self.is_recorded) {
+            self.recorder.discard();
         }
     }
 
-    fn needed_quiet_time(&self, findings: &[Finding]) -> Duration {
-        let RunRequest { quiet_period, patience, known, .. } = self.request;
-        let cautious = CAUTION * *quiet_period;
-        match findings.first() {
-            _ if self.request.slow_step == Some(self.number) => *patience,
-            Some(worst) if known.contains(&worst.signature) => cautious,
-            Some(_) => *patience,
-            None if self.is_as_expected() => *quiet_period,
-            None => cautious,
-        }
-    }
-
-    /// Whether a state without findings is known to be the final one of its step.
-    fn is_as_expected(&self) -> bool {
-        let Some(baseline) = &self.request.baseline else { return false };
-        let was_compared = !self.request.faults.is_empty() && !self.has_skipped;
-        was_compared || baseline.judge_last(&self.recorder.observation()).is_empty()
+    fn observation(&self) -> Observation {
+        let mut observation = self.recorder.observation();
+        observation.gap = self.gap;
+        observation.has_start = self.scenario.has_checkpoint(0);
+        observation
     }
 
     async fn judge(&mut self, end: StepEnd) -> Result<Vec<Finding>> {
-        let is_lenient = self.has_skipped && end == StepEnd::Settled;
         if std::mem::replace(&mut self.is_recorded, true) {
             self.recorder.retake(end).await?;
         } else {
             self.recorder.checkpoint(&self.scenario.label(self.number), end).await?;
         }
 
-        let observation = self.recorder.observation();
-        let Some(baseline) = self.request.baseline.as_ref().filter(|_| !self.request.faults.is_empty()) else {
-            return Ok(observation.findings());
-        };
-        let mut findings = baseline.judge_last(&observation);
-        // An operator that has missed a step rightly lacks its traces, such as a revision or a counter.
-        let needs_same_history = [FindingKind::MissingObject, FindingKind::DifferentField];
-        findings.retain(|finding| !is_lenient || !needs_same_history.contains(&finding.kind));
-        Ok(findings)
-    }
-
-    fn finish(self, findings: Vec<Finding>) -> RunOutcome {
-        let requests = self.fork.injector().trace().requests;
-        let writes = requests.iter().filter_map(|request| {
-            let step = self.beginnings.partition_point(|began| *began <= request.at).saturating_sub(1);
-            let is_ignored = self.scenario.ignore.iter().any(|rule| rule.covers_request(request));
-            Some(SeenWrite { write: Write::of(request)?, step, is_ignored, has_precondition: request.has_precondition })
-        });
-        let uses = ApiUse {
-            watches: requests.iter().any(|request| request.verb == "watch"),
-            leases: requests.iter().any(|request| is_lease(request) && request.changed),
-            stale_reads: requests.iter().any(|request| request.may_be_stale),
-        };
-
-        let mut outcome =
-            RunOutcome { writes: writes.collect(), uses, findings, prevented: self.prevented, ..RunOutcome::default() };
-        if !outcome.findings.is_empty() {
-            outcome.log = self.recorder.redact(&self.supervisor.log());
-            outcome.timeline = timeline::merge(self.supervisor.events, &requests);
+        let observation = self.observation();
+        match self.request.baseline.as_ref().filter(|_| !self.request.faults.is_empty()) {
+            Some(baseline) => Ok(baseline.judge_last(&observation)),
+            None => Ok(observation.findings()),
         }
-        let observation = self.recorder.observation();
-        RunOutcome { observation, fired: self.supervisor.fired, times: self.times, ..outcome }
     }
 }

@@ -1,5 +1,6 @@
 //! VM and its agent: identity, capacity and allocated resources.
 
+mod extended;
 pub(crate) mod health;
 pub(crate) mod lease;
 mod repair;
@@ -19,12 +20,13 @@ use serde_json::{Map, Value, json};
 
 use crate::Millis;
 use crate::digest::{hex64, mix};
+use crate::node::extended::ExtendedResources;
 use crate::node::health::Health;
 use crate::node::lease::Lease;
 use crate::node::repair::NodeRepair;
 use crate::node::volumes::NodeVolumes;
 use crate::node::written_files::WrittenFiles;
-use crate::plan::resources::ResourceAmounts;
+use crate::plan::resources::{GPU, ResourceAmounts};
 use crate::plan::{HostPort, Plan};
 use crate::sources::SourceTable;
 use crate::view;
@@ -33,8 +35,6 @@ use crate::vm::size::{VmSize, allocatable_storage_bytes};
 
 /// Maximum number of images in a node's status, which is the kubelet's default.
 const MAX_IMAGES: usize = 50;
-/// The extended resource that the agent itself advertises.
-const GPU: &str = "nvidia.com/gpu";
 
 /// What a kubelet reports while its container runtime has no network plugin.
 pub(crate) const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
@@ -86,6 +86,7 @@ pub(crate) struct Node {
     pub prefix: u8,
     addresses: [u64; 4],
     pub used: ResourceAmounts,
+    pub extended: Option<Box<ExtendedResources>>,
     pub pods: u32,
     pub host_ports: Vec<HostPort>,
     images: Vec<(u32, Millis)>,
@@ -140,6 +141,7 @@ impl Node {
             prefix: 24,
             addresses: [0; 4],
             used: ResourceAmounts::default(),
+            extended: None,
             pods: 0,
             host_ports: Vec::new(),
             images: Vec::new(),
@@ -194,6 +196,9 @@ impl Node {
     /// Adds the resources of a pod. [`admission`](crate::pod::admission) checks them before.
     pub fn add_pod(&mut self, plan: &Plan) {
         self.used = self.used.plus(plan.requests);
+        for (name, amount) in &plan.extended_requests {
+            self.extended.get_or_insert_default().add_use(name, *amount);
+        }
         self.pods += 1;
         self.host_ports.extend(plan.host_ports.iter().cloned());
     }
@@ -201,6 +206,9 @@ impl Node {
     /// Removes the resources of a pod.
     pub fn remove_pod(&mut self, plan: &Plan, address: Option<Ipv4Addr>) {
         self.used = self.used.minus(plan.requests);
+        for (name, amount) in &plan.extended_requests {
+            self.extended.get_or_insert_default().add_use(name, -amount);
+        }
         self.pods = self.pods.saturating_sub(1);
         for port in &plan.host_ports {
             if let Some(at) = self.host_ports.iter().position(|known| known == port) {

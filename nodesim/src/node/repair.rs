@@ -6,8 +6,8 @@ use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::quantity;
 use serde_json::{Map, Value, json};
 
-use super::{ClusterSettings, GPU, Node};
-use crate::plan::resources::ResourceAmounts;
+use super::{ClusterSettings, Node};
+use crate::plan::resources::{GPU, ResourceAmounts};
 use crate::{Millis, view};
 
 /// Labels that a kubelet restores at any time.
@@ -42,6 +42,8 @@ impl NodeRepair {
 impl Node {
     /// Compares a status of the API and the known labels with the agent's own.
     pub(super) fn compare(&mut self, status: &view::NodeStatus, settings: &ClusterSettings) {
+        self.note_advertised(&status.capacity);
+
         let conditions = [
             ("MemoryPressure", self.health.memory.is_reported()),
             ("DiskPressure", self.health.disk.is_reported()),
@@ -88,9 +90,24 @@ impl Node {
         changed.map(|(key, value)| (key.to_owned(), value.into_owned())).collect()
     }
 
+    /// Whether a resource is left to other clients.
+    fn is_extended(&self, name: &str) -> bool {
+        name.contains('/') && (name != GPU || self.size.gpus == 0)
+    }
+
+    /// Records the extended resources of the capacity for the admission of pods.
+    fn note_advertised(&mut self, capacity: &StringMap) {
+        let extended = capacity.iter().filter(|(name, _)| self.is_extended(name));
+        let amounts: Vec<(&str, i64)> =
+            extended.filter_map(|(name, amount)| Some((name.as_str(), quantity::units(amount)?))).collect();
+        if !amounts.is_empty() || self.extended.is_some() {
+            self.extended.get_or_insert_default().advertise(&amounts);
+        }
+    }
+
     fn extended_resources(&self, status: &view::NodeStatus) -> Map<String, Value> {
         let names = status.capacity.keys().chain(status.allocatable.keys());
-        let extended = names.filter(|name| name.contains('/') && (*name != GPU || self.size.gpus == 0));
+        let extended = names.filter(|name| self.is_extended(name));
         let changed = extended.filter(|name| status.capacity.get(*name) != status.allocatable.get(*name));
         changed.map(|name| (name.clone(), json!(status.capacity.get(name)))).collect()
     }

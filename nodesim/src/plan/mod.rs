@@ -147,6 +147,8 @@ pub(crate) struct Plan {
     pub hostname: Box<str>,
     pub readiness_gates: Box<[Box<str>]>,
     pub requests: ResourceAmounts,
+    /// Requests for extended resources that `requests` does not have.
+    pub extended_requests: Box<[(Box<str>, i64)]>,
     pub host_ports: Box<[HostPort]>,
     pub volumes: Box<[VolumePlan]>,
     /// Whether volumes need other objects, so that they may have to wait.
@@ -200,6 +202,7 @@ impl Plan {
             hostname: spec.hostname.as_str().into(),
             readiness_gates: spec.readiness_gates.iter().map(|gate| gate.condition_type.as_str().into()).collect(),
             requests: resources::requests(spec),
+            extended_requests: resources::extended_requests(spec),
             host_ports: all.flat_map(|container| &container.ports).filter_map(host_port).collect(),
             has_volume_sources: volumes.iter().any(VolumePlan::has_sources),
             uses_metadata: volumes.iter().any(VolumePlan::uses_metadata),

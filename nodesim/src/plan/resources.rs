@@ -1,10 +1,15 @@
 //! Resource requests of pods and capacities of nodes.
 
+use std::collections::BTreeSet;
+
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::pod_requests::{ContainerView, PodRequests};
 use serde::{Serialize, Serializer};
 
 use crate::view;
+
+/// The extended resource that an agent itself advertises if its VM has GPUs.
+pub(crate) const GPU: &str = "nvidia.com/gpu";
 
 /// Amounts of the resources that admission checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -102,19 +107,31 @@ impl ContainerView for view::Container {
     }
 }
 
-/// Returns the requests of a pod. Negative amounts count as 0, because the API server rejects them.
-pub(crate) fn requests(spec: &view::PodSpec) -> ResourceAmounts {
-    let requests = PodRequests {
+fn pod_requests(spec: &view::PodSpec) -> PodRequests<'_, view::Container> {
+    PodRequests {
         containers: &spec.containers,
         init_containers: &spec.init_containers,
         pod_level: &spec.resources.requests,
         overhead: &spec.overhead,
-    };
+    }
+}
+
+/// Returns the requests of a pod for extended resources other than [`GPU`].
+pub(crate) fn extended_requests(spec: &view::PodSpec) -> Box<[(Box<str>, i64)]> {
+    let containers = spec.init_containers.iter().chain(&spec.containers);
+    let names = containers.flat_map(|container| container.resources.requests.keys());
+    let extended: BTreeSet<&String> = names.filter(|name| name.contains('/') && *name != GPU).collect();
+    extended.into_iter().map(|name| (name.as_str().into(), pod_requests(spec).units(name).max(0))).collect()
+}
+
+/// Returns the requests of a pod. Negative amounts count as 0, because the API server rejects them.
+pub(crate) fn requests(spec: &view::PodSpec) -> ResourceAmounts {
+    let requests = pod_requests(spec);
     ResourceAmounts {
         cpu: requests.millis("cpu").max(0),
         memory: requests.units("memory").max(0),
         storage: requests.units("ephemeral-storage").max(0),
-        gpus: requests.units("nvidia.com/gpu").max(0),
+        gpus: requests.units(GPU).max(0),
     }
 }
 

@@ -2,6 +2,7 @@
 //! system it checks the same conditions as the scheduler, which fail only after its mistake or a change of the node.
 
 use crate::node::{ClusterSettings, Node};
+use crate::plan::resources::GPU;
 use crate::plan::{Plan, checks};
 use crate::pod::Failure;
 use crate::view::{Pod, Taint};
@@ -58,12 +59,20 @@ pub(crate) fn check(
     if node.pods >= node.class.max_pods {
         return insufficient("pods", 1, i64::from(node.pods), i64::from(node.class.max_pods));
     }
-    for (name, requested, used, has) in [
+    // A kubelet ignores an extended resource that its Node does not have.
+    let advertised = |name: &str| node.extended.as_ref()?.get(name);
+    let gpus = if has.gpus > 0 { has.gpus } else { advertised(GPU).map_or(i64::MAX, |(_, capacity)| capacity) };
+    let extended = plan.extended_requests.iter().filter_map(|(name, requested)| {
+        let (used, capacity) = advertised(name)?;
+        Some((&**name, *requested, used, capacity))
+    });
+    let usual = [
         ("cpu", requested.cpu, used.cpu, has.cpu),
         ("memory", requested.memory, used.memory, has.memory),
         ("ephemeral-storage", requested.storage, used.storage, has.storage),
-        ("nvidia.com/gpu", requested.gpus, used.gpus, has.gpus),
-    ] {
+        (GPU, requested.gpus, used.gpus, gpus),
+    ];
+    for (name, requested, used, has) in usual.into_iter().chain(extended) {
         if requested > 0 && requested > has.saturating_sub(used) {
             return insufficient(name, requested, used, has);
         }
@@ -109,7 +118,10 @@ mod tests {
         assert_eq!(rejection(requesting(json!({"cpu": "1900m", "memory": "5Gi"})), none), None);
         assert_eq!(rejection(requesting(json!({"cpu": "1901m"})), none).as_deref(), Some("OutOfcpu"));
         assert_eq!(rejection(requesting(json!({"memory": "8Gi"})), none).as_deref(), Some("OutOfmemory"));
-        assert_eq!(rejection(requesting(json!({"nvidia.com/gpu": "1"})), none).as_deref(), Some("OutOfnvidia.com/gpu"));
+        let gpus = |count: &str| requesting(json!({"nvidia.com/gpu": count}));
+        let with_gpus = |node: &mut Node| node.size = crate::CATALOGUE.iter().find(|size| size.gpus > 0).unwrap();
+        assert_eq!(rejection(gpus("99"), with_gpus).as_deref(), Some("OutOfnvidia.com/gpu"));
+        assert_eq!([rejection(gpus("1"), with_gpus), rejection(gpus("1"), none)], [None, None]);
         assert_eq!(rejection(requesting(json!({})), |node| node.pods = 3).as_deref(), Some("OutOfpods"));
         let occupied = |node: &mut Node| {
             let port = crate::plan::HostPort { port: 8080, protocol: "TCP".into(), ip: "".into() };

@@ -153,3 +153,30 @@ async fn an_advertised_resource_becomes_allocatable_and_a_deleted_lease_returns(
     assert_eq!(condition(&node, "Own"), "True");
     stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pods_are_admitted_up_to_the_advertised_amount_of_a_resource() {
+    let cluster = Cluster::new().await;
+    let (_handle, stop) = cluster.simulate(quick(1)).await;
+    cluster.wait_for_node(NODE, Value::is_object).await;
+    let patch = json!({"status": {"capacity": {"nvidia.com/gpu": "2", "example.com/dongle": "2"}}});
+    cluster.client.patch_status(&Gvr::NODES, "", NODE, PatchKind::Strategic, &patch).await.unwrap();
+    cluster.wait_for_node(NODE, |node| node["status"]["allocatable"]["nvidia.com/gpu"] == "2").await;
+
+    let start = async |name: &str, resource: &str| {
+        let container = json!({"name": "c", "image": "nginx", "resources": {"limits": {resource: "2"}}});
+        cluster.pod(name, NODE, json!({"containers": [container]})).await;
+        let pod = cluster.wait(name, "decided", |pod| pod["status"]["phase"] != "Pending").await;
+        pod["status"]["reason"].as_str().map(String::from)
+    };
+    for resource in ["nvidia.com/gpu", "example.com/dongle"] {
+        let name = |number: u8| format!("{}-{number}", &resource[..4]);
+        assert_eq!(start(&name(1), resource).await, None);
+        assert_eq!(start(&name(2), resource).await, Some(format!("OutOf{resource}")));
+        cluster.client.delete(&Gvr::PODS, "default", &name(1), &json!({})).await.unwrap();
+        cluster.wait(&name(1), "gone", Value::is_null).await;
+        assert_eq!(start(&name(3), resource).await, None);
+    }
+    assert_eq!(start("unknown", "example.com/unknown").await, None);
+    stop().await;
+}

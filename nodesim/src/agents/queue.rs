@@ -20,6 +20,8 @@ pub(crate) enum Job {
     Lease(Slot),
     Node(Slot),
     Pod(Slot),
+    /// A call for the claim to a Node for KWOK.
+    Kwok(Slot),
 }
 
 /// Queue of calls. The owner adds each object at most once per kind, which bounds the size.
@@ -36,7 +38,7 @@ impl Queue {
     pub fn push(&mut self, job: Job) {
         let kind = match job {
             Job::Lease(_) => 0,
-            Job::Node(_) => 1,
+            Job::Node(_) | Job::Kwok(_) => 1,
             Job::Pod(_) => 2,
         };
         self.kinds[kind].push_back(job);

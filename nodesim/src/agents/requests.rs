@@ -22,6 +22,7 @@ impl Agents {
                 Job::Node(slot) => self.node_request(slot, now),
                 Job::Lease(slot) => self.lease_request(slot, now),
                 Job::Pod(slot) => self.pod_request(slot),
+                Job::Kwok(slot) => self.kwok_request(slot, now),
             };
             if let Some(request) = request {
                 self.counts.calls += 1;
@@ -35,6 +36,7 @@ impl Agents {
         let node = match call.job {
             Job::Node(slot) | Job::Lease(slot) => self.nodes.get(slot)?,
             Job::Pod(slot) => self.nodes.get(self.pods.get(slot)?.node)?,
+            Job::Kwok(_) => return None,
         };
         Some(node.name.clone())
     }

@@ -24,6 +24,7 @@ impl Agents {
             }
             Job::Lease(slot) => self.handle_lease_response(slot, now, &call.request, response),
             Job::Pod(slot) => self.handle_pod_response(slot, now, &call.request, response),
+            Job::Kwok(slot) => self.handle_kwok_response(slot, now, &call.request, response),
         }
     }
 

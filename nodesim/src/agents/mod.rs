@@ -1,6 +1,7 @@
 //! State machine of all agents. Inputs are API objects, answers and the time; outputs are API calls. It does no I/O and
 //! reads no clock.
 
+mod kwok;
 mod network;
 mod node_health;
 mod nodes;
@@ -22,11 +23,13 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::Millis;
+use crate::agents::kwok::KwokNodes;
 use crate::agents::queue::{Job, Queue, Slot};
 use crate::agents::slab::Slab;
 use crate::config::{Config, Timings};
 use crate::digest::{between, mix};
 use crate::node::health;
+use crate::node::kwok::KwokLease;
 use crate::node::lease::next_renewal;
 use crate::node::{ClusterSettings, Images, Mode, Node, network};
 use crate::plan::Plans;
@@ -52,6 +55,8 @@ pub(crate) enum Request {
     ReadLease { name: Arc<str> },
     PodStatus { key: Arc<str>, patch: Box<RawValue> },
     DeletePod { key: Arc<str>, uid: Arc<str> },
+    KwokLease(Box<KwokLease>),
+    ListPods { node: Arc<str> },
 }
 
 /// API call to make. Its answer is passed to [`Agents::handle_response`].
@@ -86,6 +91,10 @@ enum Timer {
     Health(Slot),
     /// End of a reboot.
     Boot(Slot),
+    /// First call for a Node for KWOK, or its retry. The slot is that of the claim, as in the next timer.
+    KwokCall(Slot),
+    /// Renewal of the lease of such a Node.
+    KwokLease(Slot),
 }
 
 /// Counters for metrics.
@@ -148,11 +157,12 @@ pub(crate) struct Agents {
     keys: FxHashMap<Arc<str>, Slot>,
     /// Updates for agents that are not reachable. `None` if the pod was deleted.
     pub(crate) deferred_updates: FxHashMap<Arc<str>, Option<Box<view::Pod>>>,
+    kwok: KwokNodes,
     plans: Plans,
     pod_networks: network::PodNetworks,
     queue: Queue,
     timers: BinaryHeap<Reverse<(Millis, Timer)>>,
-    /// The timers that repeat while a node exists: [`Timer::Lease`] and [`Timer::Heartbeat`].
+    /// The timers that repeat while a node exists: [`Timer::Lease`], [`Timer::KwokLease`] and [`Timer::Heartbeat`].
     heartbeats: BinaryHeap<Reverse<(Millis, Timer)>>,
     pub(crate) started: bool,
     pub counts: Counts,
@@ -178,6 +188,7 @@ impl Agents {
             },
             default_class: NodeClass { max_pods: config.max_pods, ..NodeClass::default() },
             capacity: config.nodes,
+            kwok: KwokNodes::new(&config.name_prefix),
             ..Agents::default()
         };
         let class = agents.class_of(&config.pool);
@@ -232,14 +243,16 @@ impl Agents {
 
     pub(crate) fn queue_node_update(&mut self, slot: Slot) {
         let Some(node) = self.nodes.get_mut(slot) else { return };
-        if !node.queued && !node.in_flight && node.mode == Mode::Up {
+        // Only the Node of a VM is registered again.
+        let is_gone = !node.exists && node.kwok.is_some();
+        if !node.queued && !node.in_flight && node.mode == Mode::Up && !is_gone {
             node.queued = true;
             self.queue.push(Job::Node(slot));
         }
     }
 
     pub(crate) fn queue_lease_renewal(&mut self, slot: Slot) {
-        let Some(node) = self.nodes.get_mut(slot) else { return };
+        let Some(node) = self.nodes.get_mut(slot).filter(|node| node.kwok.is_none()) else { return };
         if !node.lease.queued && !node.lease.in_flight && node.mode == Mode::Up && !node.uid.is_empty() {
             node.lease.queued = true;
             self.queue.push(Job::Lease(slot));
@@ -298,6 +311,8 @@ impl Agents {
                 Timer::NodeRetry(slot) => self.queue_node_update(slot),
                 Timer::Health(slot) => self.check_health(slot, now),
                 Timer::Boot(slot) => self.boot(slot, now),
+                Timer::KwokCall(slot) => self.start_kwok_call(slot, now),
+                Timer::KwokLease(slot) => self.renew_kwok_lease(slot, now),
                 Timer::Pod(slot) => {
                     let Some(pod) = self.pods.get_mut(slot).filter(|pod| pod.armed == at) else { continue };
                     pod.armed = Millis::MAX;

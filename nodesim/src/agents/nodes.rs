@@ -18,12 +18,14 @@ impl Agents {
     pub fn has_started(&self) -> bool {
         self.started
             && !self.runtime.sources.is_listing()
+            && self.kwok.are_settled()
             && self.nodes().all(|node| node.has_reported || node.mode != Mode::Up || node.attempts >= START_ATTEMPTS)
     }
 
     /// Applies an update of a Node.
     pub fn node_updated(&mut self, now: Millis, node: view::Node) {
         self.note_pod_network(&node.metadata.name, &node.spec.pod_cidr);
+        self.follow_kwok_node(now, &node);
         let Some(&slot) = self.names.get(&node.metadata.name) else { return };
         if !self.started && node.status.has_condition("Ready", true) {
             // The node had its network in an earlier process.
@@ -61,8 +63,9 @@ impl Agents {
         }
     }
 
-    /// Handles the deletion of a Node object. The VM still exists, so the agent registers again.
+    /// Handles the deletion of a Node object. If a VM still exists, its agent registers again.
     pub fn node_deleted(&mut self, name: &str, uid: &str) {
+        self.release_kwok_node(name);
         let Some(&slot) = self.names.get(name) else { return self.pod_networks.release(name) };
         let Some(node) = self.nodes.get_mut(slot).filter(|node| node.uid.is_empty() || *node.uid == *uid) else {
             return;

@@ -9,7 +9,8 @@ use super::network::is_network_plugin;
 use super::{Agents, Timer};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
-use crate::node::Mode;
+use crate::config::Timings;
+use crate::node::{Mode, Node};
 use crate::plan::{ANNOTATION, Plan, Plans, RestartPolicy, milliseconds};
 use crate::pod::admission;
 use crate::pod::{Phase, Pod, StepContext};
@@ -88,11 +89,11 @@ impl Agents {
 
     /// Adds a pod that is new, or was started by an earlier process.
     fn admit_pod(&mut self, node_slot: Slot, key: Arc<str>, now: Millis, object: &view::Pod) {
-        let plan = self.plans.intern(Plan::of(object, &self.runtime.timings));
+        let Some(node) = self.nodes.get_mut(node_slot) else { return };
+        let plan = self.plans.intern(plan_of(object, node, &self.runtime.timings));
         let mut pod = Pod::new(key.clone(), object.metadata.uid.clone(), node_slot, plan.clone(), now);
         pod.generation = object.metadata.generation.unwrap_or(0);
         pod.annotated = is_annotated(object);
-        let Some(node) = self.nodes.get_mut(node_slot) else { return };
         // The plan has the durations of other nodes.
         pod.digest = object.digest.filter(|_| !node.health.is_slow());
         pod.mounted &= plan.host_network || node.has_network();
@@ -100,7 +101,9 @@ impl Agents {
             pod.adopt(object, node, &mut self.runtime.images, &self.runtime.timings, &self.runtime.simulation, now);
         if !known {
             let sysctls = self.allowed_sysctls.get(&node.class.pool).map_or(&[][..], Vec::as_slice);
-            if let Some(failure) = admission::check(object, &plan, node, sysctls, &self.settings) {
+            if node.kwok.is_none()
+                && let Some(failure) = admission::check(object, &plan, node, sysctls, &self.settings)
+            {
                 *self.counts.rejections.entry(failure.reason.clone()).or_default() += 1;
                 tracing::warn!(pod = %key, node = %node.name, reason = failure.reason, "pod refused");
                 let mut context = self.runtime.context(now, node);
@@ -120,7 +123,7 @@ impl Agents {
             if plan.host_network {
                 pod.ip = Some(node.bridge_address());
             } else if pod.ip.is_none() {
-                pod.ip = node.allocate_address();
+                pod.ip = node.pod_address(&pod.uid);
             }
         }
         self.counts.pods_running += usize::from(pod.phase == Phase::Running);
@@ -140,7 +143,7 @@ impl Agents {
         let has_new_spec = generation != pod.generation || !same_images(pod, object);
         if has_new_spec || !is_planned && (pod.annotated || annotated || pod.plan.uses_metadata) {
             pod.annotated = annotated;
-            apply_plan(&mut self.plans, pod, Plan::of(object, context.timings), &mut context);
+            apply_plan(&mut self.plans, pod, plan_of(object, context.node, context.timings), &mut context);
         }
         pod.gates_met = gates_met(&pod.plan, object);
         if generation != pod.generation {
@@ -229,6 +232,10 @@ impl Agents {
         }
         self.plans.release(pod.plan);
     }
+}
+
+fn plan_of(pod: &view::Pod, node: &Node, timings: &Timings) -> Plan {
+    if node.kwok.is_some() { Plan::of_kwok(pod, timings) } else { Plan::of(pod, timings) }
 }
 
 fn event_reason(reason: &str) -> &'static str {

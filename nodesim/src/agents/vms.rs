@@ -77,6 +77,7 @@ impl Agents {
         if name.len() > 253 || !name.split('.').all(is_label) {
             return Err(ProviderError::InvalidName(name.into()));
         }
+        self.release_kwok_node(name);
         if self.names.contains_key(name) {
             return Err(ProviderError::Exists(name.into()));
         }
@@ -161,7 +162,7 @@ impl Agents {
 
     /// Returns all VMs, ordered by name.
     pub fn vms(&self) -> Vec<Vm> {
-        let mut vms: Vec<Vm> = self.nodes().map(vm).collect();
+        let mut vms: Vec<Vm> = self.nodes().filter(|node| node.kwok.is_none()).map(vm).collect();
         vms.sort_by(|a, b| a.name.cmp(&b.name));
         vms
     }

@@ -10,7 +10,7 @@ use kelson_wire::panics;
 use serde_json::json;
 
 use super::shared::{COMPONENT, SimulatorState, TIMER_RESOLUTION, contain, log_panic};
-use super::source_watch;
+use super::{kwok, source_watch};
 use crate::Millis;
 use crate::agents::{Agents, Call, CallError, Request};
 use crate::node::lease;
@@ -94,11 +94,11 @@ impl SimulatorState {
             let node = self.core.lock().agents.caller(call)?;
             Some((connections, connections.client(&node)?, node))
         });
-        let Some((connections, client, node)) = own else { return Self::send(&self.client, call).await };
-        Self::send(&client, call).await.inspect(|_| connections.start_watches(&node))
+        let Some((connections, client, node)) = own else { return self.send(&self.client, call).await };
+        self.send(&client, call).await.inspect(|_| connections.start_watches(&node))
     }
 
-    async fn send(client: &Client, call: &Call) -> Result<Written, ApiError> {
+    async fn send(&self, client: &Client, call: &Call) -> Result<Written, ApiError> {
         match &call.request {
             Request::CreateNode(node) => client.create(&Gvr::NODES, "", node).await,
             Request::NodeStatus { name, patch } => {
@@ -107,6 +107,9 @@ impl SimulatorState {
             Request::CreateLease(lease) => client.create(&Gvr::LEASES, lease::NAMESPACE, lease).await,
             Request::RenewLease { name, lease } => client.update(&Gvr::LEASES, lease::NAMESPACE, name, "", lease).await,
             Request::ReadLease { name } => client.get(&Gvr::LEASES, lease::NAMESPACE, name).await,
+            // Boxed, because the future of each call is as large as that of the largest one.
+            Request::KwokLease(lease) => Box::pin(kwok::hold_lease(client, lease)).await,
+            Request::ListPods { node } => Box::pin(kwok::list_pods(self, node)).await,
             Request::PodStatus { key, patch } => {
                 let ObjectKey { namespace, name } = ObjectKey::parse(key);
                 let patched = client.patch_status(&Gvr::PODS, namespace, name, PatchKind::Strategic, patch).await;

@@ -3,6 +3,7 @@
 mod event_loop;
 pub(crate) mod handle;
 mod inline_volumes;
+mod kwok;
 pub(crate) mod metrics;
 mod node_connections;
 mod settings_watch;

@@ -1,11 +1,11 @@
 //! State that all tasks of a simulator share, and the containment of panics in its steps.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kelson_wire::clock::{self, Instant};
-use kelson_wire::kube::{Client, Recorder};
+use kelson_wire::kube::{Cache, Client, Recorder};
 use kelson_wire::panics::{self, CaughtPanic};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,6 +16,7 @@ use super::node_connections::NodeConnections;
 use crate::Millis;
 use crate::agents::Agents;
 use crate::inline_volume::InlineDriver;
+use crate::pod_update::PodUpdate;
 
 /// Wake-ups are rounded up to this interval, so that actions are combined.
 pub(super) const TIMER_RESOLUTION: Millis = 10;
@@ -67,6 +68,8 @@ pub(crate) struct SimulatorState {
     /// Unset if all nodes use `client`.
     pub(super) node_connections: OnceLock<NodeConnections>,
     pub(super) inline_driver: OnceLock<Box<dyn InlineDriver>>,
+    /// Names and versions of the pods that the watch has reported.
+    pub(super) pods: Arc<Cache<PodUpdate>>,
     pub(super) recorder: Recorder,
     pub(super) wake: Notify,
     /// Watches of objects that pods refer to. Each is started when the first pod needs it.

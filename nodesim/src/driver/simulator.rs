@@ -68,6 +68,7 @@ impl Simulator {
             client,
             node_connections: OnceLock::new(),
             inline_driver: OnceLock::new(),
+            pods: Cache::new(),
             recorder,
             settings_known: CancellationToken::new(),
             wake: Notify::new(),
@@ -120,7 +121,7 @@ impl Simulator {
         Box::pin(async move {
             let Simulator { shared, listener } = self;
             let nodes = Cache::new();
-            let pods = Cache::new();
+            let pods = shared.pods.clone();
             // The watches run as separate tasks.
             let mut tasks = JoinSet::new();
             tasks.spawn(super::settings_watch::run(shared.clone()));

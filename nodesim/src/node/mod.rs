@@ -2,6 +2,7 @@
 
 mod extended;
 pub(crate) mod health;
+pub(crate) mod kwok;
 pub(crate) mod lease;
 mod repair;
 pub(crate) mod volumes;
@@ -22,6 +23,7 @@ use crate::Millis;
 use crate::digest::{hex64, mix};
 use crate::node::extended::ExtendedResources;
 use crate::node::health::Health;
+use crate::node::kwok::KwokNode;
 use crate::node::lease::Lease;
 use crate::node::repair::NodeRepair;
 use crate::node::volumes::NodeVolumes;
@@ -35,6 +37,8 @@ use crate::vm::size::{VmSize, allocatable_storage_bytes};
 
 /// Maximum number of images in a node's status, which is the kubelet's default.
 const MAX_IMAGES: usize = 50;
+/// An amount that no pods reach, and to which thresholds can be added.
+const UNLIMITED: i64 = i64::MAX / 2;
 
 /// What a kubelet reports while its container runtime has no network plugin.
 pub(crate) const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
@@ -56,6 +60,8 @@ pub(crate) struct Node {
     pub size: &'static VmSize,
     pub class: Arc<NodeClass>,
     pub options: VmOptions,
+    /// Set if a client has created the Node for KWOK. There is no VM then.
+    pub kwok: Option<Box<KwokNode>>,
     /// `status.declaredFeatures`.
     pub features: Arc<[&'static str]>,
     /// Time at which a pod installed the network plugin that `options` asks for.
@@ -121,6 +127,7 @@ impl Node {
             size,
             class,
             options: VmOptions::default(),
+            kwok: None,
             features: Arc::default(),
             plugin_installed: None,
             zone,
@@ -183,8 +190,11 @@ impl Node {
         }
     }
 
-    /// Returns the allocatable resources.
+    /// Returns the allocatable resources. KWOK neither refuses nor evicts pods, so its nodes have no limit here.
     pub fn allocatable(&self) -> ResourceAmounts {
+        if self.kwok.is_some() {
+            return ResourceAmounts { cpu: UNLIMITED, memory: UNLIMITED, storage: UNLIMITED, gpus: UNLIMITED };
+        }
         ResourceAmounts {
             cpu: self.size.allocatable_cpu_millis(),
             memory: self.size.allocatable_memory_bytes(self.class.max_pods) - self.class.system_memory(),
@@ -326,8 +336,17 @@ impl Node {
     /// Applies an update of the Node object.
     pub fn update(&mut self, node: view::Node, settings: &ClusterSettings) {
         self.exists = true;
-        self.uid = node.metadata.uid;
         self.ready = node.status.has_condition("Ready", true);
+        if !node.spec.pod_cidr.is_empty() {
+            self.set_pod_cidr(&node.spec.pod_cidr);
+        }
+        if let Some(kwok) = &mut self.kwok {
+            **kwok = KwokNode::of(&node, settings);
+            self.uid = node.metadata.uid;
+            return;
+        }
+
+        self.uid = node.metadata.uid;
         let own = self.default_labels(settings);
         let labels = node.metadata.labels;
         let same =
@@ -335,9 +354,6 @@ impl Node {
         self.labels = (!same).then(|| Box::new(labels));
         self.compare(&node.status, settings);
         self.taints = node.spec.taints.into();
-        if !node.spec.pod_cidr.is_empty() {
-            self.set_pod_cidr(&node.spec.pod_cidr);
-        }
     }
 
     /// Returns the Node object for the registration, including its status.
@@ -365,6 +381,10 @@ impl Node {
 
     /// Returns the complete status.
     pub fn status(&self, settings: &ClusterSettings, images: &Images, now: Millis) -> Value {
+        if let Some(kwok) = &self.kwok {
+            return kwok.status(self.conditions(now), self.booted, settings);
+        }
+
         let capacity = self.capacity();
         let allocatable = self.allocatable();
         let amounts = |cpu: String, memory: i64, storage: i64| {

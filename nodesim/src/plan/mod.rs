@@ -4,6 +4,7 @@ pub(crate) mod checks;
 pub(crate) mod expansion;
 mod guess;
 pub(crate) mod image;
+mod kwok;
 mod network_client;
 pub(crate) mod probe;
 pub(crate) mod program;

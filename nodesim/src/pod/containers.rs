@@ -63,7 +63,10 @@ impl Pod {
         let plan = &self.plan.containers[index];
         let image = context.images.id(&plan.image);
         let cached = context.node.image_ready_at(image);
+        // KWOK pulls no images.
+        let has_image = context.node.kwok.is_some() && context.simulation.rule(&plan.image, &plan.argv).is_none();
         let stage = match (image_error(plan, context.simulation), plan.pull, cached) {
+            _ if has_image => Stage::Creating { until: now + context.timings.start },
             (Some(ImageError::Invalid), _, _) => Stage::PullFailed { reason: "InvalidImageName", at: Millis::MAX },
             (_, _, Some(ready)) if ready <= now => Stage::Creating { until: now + context.timings.start },
             // An image of the settings counts as loaded.

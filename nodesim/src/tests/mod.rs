@@ -3,6 +3,7 @@
 mod cluster;
 mod gateway;
 mod guesses;
+mod kwok;
 mod poll;
 mod repairs;
 mod skips;

@@ -20,7 +20,7 @@ impl Cluster {
         self.client.patch_status(&Gvr::PODS, "default", name, kind, &json!({"status": status})).await.unwrap();
     }
 
-    async fn wait_for_node(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
+    pub(super) async fn wait_for_node(&self, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
         let look = async || {
             let node = self.client.get::<Value>(&Gvr::NODES, "", name).await.unwrap_or_default();
             if holds(&node) { Ok(node) } else { Err(node.to_string()) }
@@ -29,7 +29,7 @@ impl Cluster {
     }
 }
 
-async fn wait_for_renewals(handle: &Handle, count: u64) {
+pub(super) async fn wait_for_renewals(handle: &Handle, count: u64) {
     let renewals = || metric(handle, "nodesim_lease_renewals_total");
     let wanted = renewals() + count;
     poll::until("renewals", async || if renewals() >= wanted { Ok(()) } else { Err(String::new()) }).await;

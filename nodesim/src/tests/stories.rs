@@ -177,6 +177,7 @@ impl Simulation {
                 }
                 self.lease(name.to_string())
             }
+            Request::KwokLease(_) | Request::ListPods { .. } => panic!("no story has a Node for KWOK"),
             Request::PodStatus { key, patch } => {
                 let patch: Value = serde_json::from_str(patch.get()).unwrap();
                 let Some(pod) = self.pods.get_mut(&**key) else { return Err(CallError::NotFound) };

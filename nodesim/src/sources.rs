@@ -24,6 +24,9 @@ pub(crate) enum SourceKind {
     Policy,
     /// ClusterTrustBundle. Pods wait for a change of any, by the empty key.
     TrustBundle,
+    Service,
+    /// The EndpointSlices of a Service, by its key. A change wakes the pods that wait for the Service.
+    Endpoints,
     /// Content of an inline volume. It comes from the CSI driver in place of a watch.
     Inline,
     /// Attachment of a volume to a node: `NODE/VOLUME`. It is part of the node's status and needs no watch.
@@ -31,7 +34,7 @@ pub(crate) enum SourceKind {
 }
 
 /// Resources that are watched, in the order of [`SourceKind`].
-pub(crate) const WATCHED: [SourceKind; 7] = [
+pub(crate) const WATCHED: [SourceKind; 9] = [
     SourceKind::ConfigMap,
     SourceKind::Secret,
     SourceKind::Claim,
@@ -39,6 +42,8 @@ pub(crate) const WATCHED: [SourceKind; 7] = [
     SourceKind::Driver,
     SourceKind::Policy,
     SourceKind::TrustBundle,
+    SourceKind::Service,
+    SourceKind::Endpoints,
 ];
 
 impl SourceKind {
@@ -52,6 +57,8 @@ impl SourceKind {
             SourceKind::Driver => "csidriver",
             SourceKind::Policy => "networkpolicy",
             SourceKind::TrustBundle => "clustertrustbundle.certificates.k8s.io",
+            SourceKind::Service => "service",
+            SourceKind::Endpoints => "endpointslice",
             SourceKind::Inline => "volume",
             SourceKind::Attachment => "volumeattachment",
         }
@@ -69,11 +76,31 @@ pub(crate) enum Source {
     /// CSI driver of a volume, and the name of the volume in the status of nodes. `None` for other volumes.
     Volume(Option<(Box<str>, Box<str>)>),
     /// Whether volumes of the driver must be attached before a node mounts them.
-    Driver { attach: bool },
+    Driver {
+        attach: bool,
+    },
     /// A ClusterTrustBundle.
-    TrustBundle { signer: Box<str>, labels: StringMap, pem: Box<str> },
+    TrustBundle {
+        signer: Box<str>,
+        labels: StringMap,
+        pem: Box<str>,
+    },
     /// Why the driver has no content for an inline volume.
     Failure(Box<str>),
+    Service(ServicePorts),
+    /// Names of the ports of a Service that have a ready endpoint. A Service without ready endpoints has no entry.
+    Endpoints(Box<[Box<str>]>),
+}
+
+/// The ports at which a Service accepts connections.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ServicePorts {
+    /// Numbers and names of the ports of its cluster IP.
+    Proxied(Box<[(u16, Box<str>)]>),
+    /// Any port of its endpoints.
+    Headless,
+    /// Those of a host outside of the cluster.
+    External,
 }
 
 impl Source {
@@ -181,12 +208,15 @@ impl Sources {
         }
     }
 
+    /// Asks for the watch of a resource, and returns whether its first list is complete.
+    pub fn is_synced(&mut self, kind: SourceKind) -> bool {
+        self.request(kind);
+        self.table.0.read().states[kind as usize] == WatchState::Synced
+    }
+
     /// Whether a resource has objects. `None` until its first list is complete.
     pub fn has_any(&mut self, kind: SourceKind) -> Option<bool> {
-        self.request(kind);
-        let table = self.table.0.read();
-        let is_synced = table.states[kind as usize] == WatchState::Synced;
-        is_synced.then(|| table.objects.keys().any(|(found, _)| *found == kind))
+        self.is_synced(kind).then(|| self.table.0.read().objects.keys().any(|(found, _)| *found == kind))
     }
 
     /// Wakes the pod when an object changes.
@@ -197,6 +227,15 @@ impl Sources {
         }
     }
 
+    /// Undoes [`Sources::wait`].
+    pub fn stop_waiting(&mut self, kind: SourceKind, key: &str, pod: &Arc<str>) {
+        let mut pods = self.wake(kind, key);
+        pods.retain(|waiting| waiting != pod);
+        if !pods.is_empty() {
+            self.waiting.insert((kind, key.into()), pods);
+        }
+    }
+
     /// Sets or removes an object. Returns the keys of the pods to wake.
     pub fn set(&mut self, kind: SourceKind, key: Arc<str>, source: Option<Source>) -> Vec<Arc<str>> {
         let entry = (kind, key);
@@ -204,10 +243,10 @@ impl Sources {
             Some(source) => self.table.0.write().objects.insert(entry.clone(), Arc::new(source)),
             None => self.table.0.write().objects.remove(&entry),
         };
-        if kind == SourceKind::TrustBundle {
-            self.wake(kind, "")
-        } else {
-            self.waiting.remove(&entry).unwrap_or_default()
+        match kind {
+            SourceKind::TrustBundle => self.wake(kind, ""),
+            SourceKind::Endpoints => self.wake(SourceKind::Service, &entry.1),
+            _ => self.waiting.remove(&entry).unwrap_or_default(),
         }
     }
 

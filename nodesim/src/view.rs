@@ -57,7 +57,10 @@ view! {
         subdomain: String,
         #[serde(rename = "setHostnameAsFQDN")] set_hostname_as_fqdn: bool,
         ephemeral_containers: Vec<Container>,
+        host_aliases: Vec<IgnoredAny>,
+        dns_config: DnsConfig,
     }
+    DnsConfig { nameservers: Vec<IgnoredAny>, searches: Vec<IgnoredAny>, }
     /// A volume of a pod. Only the source of its type is set.
     Volume {
         name: String,

@@ -118,6 +118,7 @@ impl Agents {
             if pod.has_filtered_client(node) {
                 self.runtime.sources.request(SourceKind::Policy);
             }
+            pod.prepare_calls(&mut self.runtime.sources);
             node.add_pod(&plan);
             pod.holds_resources = true;
             if plan.host_network {
@@ -222,6 +223,7 @@ impl Agents {
     pub(crate) fn drop_pod(&mut self, slot: Slot) {
         let Some(mut pod) = self.pods.remove(slot) else { return };
         self.keys.remove(&pod.key);
+        pod.forget_calls(&mut self.runtime.sources);
         self.counts.pods_running -= usize::from(pod.phase == Phase::Running);
         if pod.holds_resources
             && let Some(node) = self.nodes.get_mut(pod.node)

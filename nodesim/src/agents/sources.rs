@@ -89,6 +89,9 @@ impl Agents {
             let Some(&slot) = self.keys.get(&key) else { continue };
             if let Some(pod) = self.pods.get_mut(slot) {
                 pod.retry_config(now);
+                if let Some(node) = self.nodes.get_mut(pod.node) {
+                    pod.review_calls(&mut self.runtime.context(now, node));
+                }
             }
             self.sync_pod(slot, now);
         }

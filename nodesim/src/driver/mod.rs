@@ -1,5 +1,6 @@
 //! Runs the state machine: watches as input, API calls as output, and one loop that sleeps until something is due.
 
+mod endpoint_watch;
 mod event_loop;
 pub(crate) mod handle;
 mod inline_volumes;

@@ -10,7 +10,7 @@ use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{Cache, Delta, Gvr, Keyed, ListParams, ObjectMeta, Reflector};
 
 use crate::driver::shared::SimulatorState;
-use crate::sources::{Source, SourceKind};
+use crate::sources::{ServicePorts, Source, SourceKind};
 use crate::view::TakeOnce;
 
 /// Any of the watched objects, in the part that pods use.
@@ -34,6 +34,29 @@ struct SourceSpec {
     signer_name: Option<Box<str>>,
     trust_bundle: Option<Box<str>>,
     attach_required: Option<bool>,
+    r#type: Option<String>,
+    #[serde(rename = "clusterIP")]
+    cluster_ip: Option<String>,
+    ports: Vec<ServicePort>,
+}
+
+#[json_view]
+struct ServicePort {
+    name: Box<str>,
+    port: i64,
+}
+
+impl SourceSpec {
+    fn service_ports(self) -> ServicePorts {
+        if self.r#type.as_deref() == Some("ExternalName") {
+            return ServicePorts::External;
+        }
+        if self.cluster_ip.as_deref() == Some("None") {
+            return ServicePorts::Headless;
+        }
+        let ports = self.ports.into_iter().filter_map(|port| Some((u16::try_from(port.port).ok()?, port.name)));
+        ServicePorts::Proxied(ports.collect())
+    }
 }
 
 #[json_view]
@@ -72,7 +95,12 @@ impl SourceObject {
                 pem: self.spec.trust_bundle.unwrap_or_default(),
             },
             SourceKind::Driver => Source::Driver { attach: self.spec.attach_required.unwrap_or(true) },
-            SourceKind::ConfigMap | SourceKind::Inline | SourceKind::Attachment | SourceKind::Policy => {
+            SourceKind::Service => Source::Service(self.spec.service_ports()),
+            SourceKind::ConfigMap
+            | SourceKind::Inline
+            | SourceKind::Attachment
+            | SourceKind::Policy
+            | SourceKind::Endpoints => {
                 let text = self.data.into_iter().map(|(key, value)| (key.into(), value.into_bytes().into()));
                 Source::Data(text.chain(binary(self.binary_data)).collect())
             }
@@ -90,6 +118,8 @@ fn resource(kind: SourceKind) -> (Gvr, &'static str) {
         SourceKind::Driver => (Gvr::CSI_DRIVERS, ""),
         SourceKind::Policy => (Gvr::NETWORK_POLICIES, ""),
         SourceKind::TrustBundle => (Gvr::TRUST_BUNDLES, ""),
+        SourceKind::Service => (Gvr::SERVICES, ""),
+        SourceKind::Endpoints => (Gvr::ENDPOINT_SLICES, ""),
     }
 }
 
@@ -97,6 +127,9 @@ fn resource(kind: SourceKind) -> (Gvr, &'static str) {
 pub(crate) async fn run(shared: Arc<SimulatorState>, kind: SourceKind) {
     if kind == SourceKind::Inline {
         return super::inline_volumes::run(shared).await;
+    }
+    if kind == SourceKind::Endpoints {
+        return super::endpoint_watch::run(shared).await;
     }
     let (mut gvr, field_selector) = resource(kind);
     if kind == SourceKind::TrustBundle {

@@ -1,6 +1,7 @@
 //! Compiled pod specs. Pods of one template share a plan.
 
 pub(crate) mod checks;
+pub(crate) mod client_call;
 pub(crate) mod expansion;
 mod guess;
 pub(crate) mod image;
@@ -117,6 +118,8 @@ pub(crate) struct ContainerPlan {
     pub non_root: NonRootCheck,
     /// The first network client in its command.
     pub network_client: Option<&'static str>,
+    /// Whether its calls fail if their Service cannot answer. That applies to the containers of tests and Jobs.
+    pub checks_calls: bool,
     pub env: EnvPlan,
     pub mounts: Box<[Mount]>,
     pub resources: ContainerResources,
@@ -270,6 +273,8 @@ fn container_plan(
         })
     };
     let known = Program::known(&expanded(pod, container), timings);
+    let network_client = network_client::find(container);
+    let ends = pod_restart != RestartPolicy::Always && restart != RestartPolicy::Always;
     ContainerPlan {
         name: container.name.as_str().into(),
         image: container.image.as_str().into(),
@@ -283,7 +288,8 @@ fn container_plan(
         argv: container.command.iter().chain(&container.args).map(|word| word.as_str().into()).collect(),
         has_command: !container.command.is_empty(),
         non_root: NonRootCheck::of(&pod.spec.security_context, &container.security_context),
-        network_client: network_client::find(container),
+        network_client,
+        checks_calls: network_client.is_some() && ends && network_client::has_only_cluster_dns(&pod.spec),
         env: EnvPlan::of(container, &pod.metadata),
         mounts: container.volume_mounts.iter().filter_map(mount).collect(),
         usage: Usage::of(&container.name, &resources, &pod.metadata.annotations),

@@ -1,20 +1,31 @@
-//! Finds the network clients in the command of a container. Their connections always succeed in the simulation.
+//! Finds the network clients in the command of a container.
 
 use crate::plan::image;
 use crate::shell::program_name;
 use crate::view;
 
 /// `connect` is that of `agnhost`.
-const CLIENTS: [&str; 9] = ["curl", "wget", "nc", "ncat", "netcat", "telnet", "ping", "nslookup", "connect"];
+const CLIENTS: [&str; 10] =
+    ["curl", "wget", "nc", "ncat", "netcat", "telnet", "ping", "nslookup", "connect", "grpc_health_probe"];
 /// Words that another command follows.
 const PREFIXES: &str = "! { agnhost ash bash busybox command dash do elif else env exec if nohup sh then time timeout \
     until watch while zsh";
 
-/// The first network client that a container runs.
-pub(crate) fn find(container: &view::Container) -> Option<&'static str> {
+/// Whether a container passes its arguments to `curl` as the entry point of its image.
+pub(super) fn has_curl_entry_point(container: &view::Container) -> bool {
     let is_request = |first: &String| first.starts_with('-') || first.contains("://");
     let has_entry_point = container.command.is_empty() && container.args.first().is_some_and(is_request);
-    if has_entry_point && image::repository(&container.image).ends_with("/curl") {
+    has_entry_point && image::repository(&container.image).ends_with("/curl")
+}
+
+/// Whether only the cluster's DNS decides what a short host name means in a pod.
+pub(super) fn has_only_cluster_dns(spec: &view::PodSpec) -> bool {
+    !spec.host_network && spec.host_aliases.is_empty() && spec.dns_config == view::DnsConfig::default()
+}
+
+/// The first network client that a container runs.
+pub(crate) fn find(container: &view::Container) -> Option<&'static str> {
+    if has_curl_entry_point(container) {
         return Some("curl");
     }
     let line = container.command.iter().chain(&container.args).fold(String::new(), |line, word| line + " " + word);

@@ -3,6 +3,7 @@
 use crate::Millis;
 use crate::config::Timings;
 use crate::plan::image::{self, Entry};
+use crate::plan::network_client::has_curl_entry_point;
 use crate::shell::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, program_name, sets_errexit};
 use crate::view;
 
@@ -44,7 +45,8 @@ impl Program {
 
     /// Derives the behaviour of a container. `None` if its program is unknown.
     pub fn known(container: &view::Container, timings: &Timings) -> Option<Program> {
-        let argv: Vec<&str> = container.command.iter().chain(&container.args).map(String::as_str).collect();
+        let words = container.command.iter().chain(&container.args).map(String::as_str);
+        let argv: Vec<&str> = has_curl_entry_point(container).then_some("curl").into_iter().chain(words).collect();
         let batch = |after: Millis, output| Some(Program::Batch { after, code: 0, output });
         let entry = image::entry(&container.image);
         if container.command.is_empty() {
@@ -88,7 +90,7 @@ impl Program {
                 batch(timings.work.max(1), Output::Pi(digits))
             }
             "echo" | "printf" | "sleep" | "true" | "false" | "tail" | "date" | "hostname" | "seq" | "exit" | "cat"
-            | "test" | "touch" | "env" | "ls" => {
+            | "test" | "touch" | "env" | "ls" | "curl" | "wget" | "nc" | "grpc_health_probe" => {
                 let quoted: Vec<String> = argv.iter().map(|arg| quote(arg)).collect();
                 compile(&quoted.join(" ")).map(Program::Script)
             }

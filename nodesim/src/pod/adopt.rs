@@ -138,8 +138,10 @@ impl Pod {
         }
         // Variables and files are not known yet, so a script may seem to guess. The status says whether it has.
         let behavior = self.containers[index].behavior.take();
-        container.behavior = behavior.filter(|behavior| was_guessed || behavior.guess.is_none());
-        self.was_guessed = was_guessed;
+        // Services are not known yet either, so the calls that a script still makes are guessed from now on.
+        let shows_guess = was_guessed || plan.checks_calls && container.is_up();
+        container.behavior = behavior.filter(|behavior| shows_guess || behavior.guess.is_none());
+        self.was_guessed = was_guessed || container.guess().is_some();
         self.containers[index] = container;
     }
 }

@@ -30,7 +30,7 @@ fn stated(rule: &ImageRule, timings: &Timings) -> Option<Behavior> {
             output: Output::Lines(&[]),
         },
     };
-    Some(Behavior { program: Some(program), log: rule.log.clone(), guess: None })
+    Some(Behavior { program: Some(program), log: rule.log.clone(), ..Behavior::default() })
 }
 
 /// The behavior of a container in which `unknown` is not simulated.
@@ -38,7 +38,7 @@ fn guessed(plan: &ContainerPlan, unknown: &str, is_strict: bool) -> Behavior {
     let effect = if is_strict { "simulation.strict fails the container" } else { "the result is guessed" };
     let guess = format!("{unknown} of image {} is not simulated, so {effect}; {REMEDY}", plan.image);
     let program = is_strict.then_some(Program::Batch { after: 1, code: REFUSED, output: Output::Lines(&[]) });
-    Behavior { program, log: Arc::default(), guess: Some(guess.into()) }
+    Behavior { program, guess: Some(guess.into()), ..Behavior::default() }
 }
 
 impl Pod {
@@ -50,11 +50,30 @@ impl Pod {
         timings: &Timings,
         is_strict: bool,
     ) -> Outcome {
+        if !self.plan.containers[environment.index].checks_calls {
+            return self.compute_run(environment, settings, timings, is_strict);
+        }
+        let mut environment = environment.clone();
+        environment.calls = Some(Arc::default());
+        self.compute_run(&environment, settings, timings, is_strict)
+    }
+
+    /// Like [`Pod::begin_run`], with the decisions about calls that `environment` has.
+    pub(super) fn compute_run(
+        &mut self,
+        environment: &ProgramEnvironment,
+        settings: &SimulationSettings,
+        timings: &Timings,
+        is_strict: bool,
+    ) -> Outcome {
         let plan = &self.plan.containers[environment.index];
         let own = plan.program.outcome(environment);
         let unknown = plan.guess.as_deref().or(own.guess.as_deref());
         let behavior = settings.rule(&plan.image, &plan.argv).and_then(|rule| stated(rule, timings));
-        let behavior = behavior.or_else(|| Some(guessed(plan, unknown?, is_strict)));
+        let mut behavior = behavior.or_else(|| Some(guessed(plan, unknown?, is_strict)));
+        if environment.calls.is_some() && behavior.as_ref().is_none_or(|behavior| behavior.program.is_none()) {
+            behavior.get_or_insert_default().calls = environment.calls.clone();
+        }
 
         let replacement = behavior.as_ref().and_then(|behavior| behavior.program.as_ref());
         let outcome = replacement.map_or(own, |program| program.outcome(environment));

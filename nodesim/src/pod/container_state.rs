@@ -6,6 +6,7 @@ use crate::Millis;
 use crate::plan::probe::{Probe, ProbeKind, ProbeState};
 use crate::plan::program::Program;
 use crate::plan::variables::EnvObjects;
+use crate::pod::call_log::CallLog;
 use crate::shell::FileChange;
 
 /// Result of a finished container run.
@@ -17,8 +18,8 @@ pub(crate) struct Termination {
     pub reason: &'static str,
 }
 
-/// How a run differs from its plan: the settings state its result, or that is guessed.
-#[derive(Debug)]
+/// How a run differs from its plan: the settings state its result, that is guessed, or it depends on Services.
+#[derive(Debug, Default)]
 pub(crate) struct Behavior {
     /// Replaces the program of the plan.
     pub program: Option<Program>,
@@ -26,6 +27,7 @@ pub(crate) struct Behavior {
     pub log: Arc<[String]>,
     /// The message about a guess, for status and log.
     pub guess: Option<Box<str>>,
+    pub calls: Option<Arc<CallLog>>,
 }
 
 /// Stage of a container.
@@ -114,6 +116,11 @@ impl Container {
     /// The message if the result of the latest run is not known.
     pub fn guess(&self) -> Option<&str> {
         self.behavior.as_ref()?.guess.as_deref()
+    }
+
+    /// The decisions about the calls of the latest run, if they are checked.
+    pub fn calls(&self) -> Option<Arc<CallLog>> {
+        self.behavior.as_ref()?.calls.clone()
     }
 
     /// Whether the strict setting fails the latest run.

@@ -125,6 +125,10 @@ impl Pod {
 
     fn start(&mut self, index: usize, context: &mut StepContext) {
         let now = context.now;
+        if self.awaits_services(index, context) {
+            self.containers[index].stage = Stage::Creating { until: now + context.timings.start };
+            return;
+        }
         let plan = self.plan.clone();
         let plan = &plan.containers[index];
         match self.check_policies(index, context).and_then(|()| plan.env.load(&self.key, context.sources)) {
@@ -137,6 +141,7 @@ impl Pod {
         }
 
         let outcome = self.begin_run(&environment, context.simulation, context.timings, context.simulation.strict);
+        self.watch_calls(index, context.sources);
         let container = &mut self.containers[index];
         container.error = None;
         if let Some(ended) = container.exited.take() {

@@ -11,15 +11,20 @@ use crate::config::Timings;
 use crate::inline_volume::source_key;
 use crate::node::Node;
 use crate::node::written_files::WrittenFiles;
+use crate::plan::client_call::{ClientCall, FailedCall};
 use crate::plan::expansion::{BUDGET, expand};
 use crate::plan::resources::ResourceAmounts;
 use crate::plan::variables::{DownwardField, EnvObjects, EnvValue};
 use crate::plan::volumes::{FileSource, Mount, VolumeContent};
 use crate::plan::{ContainerPlan, Plan, RestartPolicy};
 use crate::pod::Pod;
+use crate::pod::call_log::CallLog;
 use crate::pod::container_state::Behavior;
 use crate::shell::ScriptEnvironment;
 use crate::sources::{Found, SourceKind, SourceTable};
+
+/// Variables with which a client may connect to a proxy in place of its destination.
+const PROXY_VARIABLES: [&str; 6] = ["http_proxy", "https_proxy", "all_proxy", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"];
 
 /// Content of a mounted file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +49,8 @@ pub(crate) struct ProgramEnvironment {
     /// Of the container in the plan.
     pub index: usize,
     pub behavior: Option<Arc<Behavior>>,
+    /// Set if the calls of the run are checked.
+    pub calls: Option<Arc<CallLog>>,
     key: Arc<str>,
     uid: Arc<str>,
     node: Arc<str>,
@@ -66,6 +73,7 @@ impl ProgramEnvironment {
             plan: pod.plan.clone(),
             index,
             behavior: pod.containers[index].behavior.clone(),
+            calls: pod.containers[index].calls(),
             key: pod.key.clone(),
             uid: pod.uid.clone(),
             node: node.name.clone(),
@@ -357,6 +365,16 @@ impl ScriptEnvironment for ProgramEnvironment {
         let mut names: Vec<String> = names.collect();
         names.dedup();
         (!names.is_empty() || prefix.is_empty()).then_some(names)
+    }
+
+    fn failed_call(&self, name: &str, args: &[String], offset: Millis) -> Option<FailedCall> {
+        let calls = self.calls.as_ref()?;
+        let call = ClientCall::parse(name, args)?;
+        let is_local = call.host == self.hostname() || call.host == *self.node;
+        if is_local || PROXY_VARIABLES.iter().any(|variable| self.variable(variable).is_some()) {
+            return None;
+        }
+        calls.failure(&call, offset, self.pod_key().namespace, &self.sources)
     }
 
     fn was_written(&self, path: &str) -> Option<bool> {

@@ -3,6 +3,8 @@
 pub(crate) mod admission;
 mod adopt;
 mod behavior;
+mod call_log;
+mod calls;
 pub(crate) mod container_state;
 mod containers;
 pub(crate) mod environment;

@@ -13,5 +13,5 @@ mod script;
 pub(crate) mod session;
 mod syntax;
 
-pub(crate) use commands::{program_name, sleep_duration};
+pub(crate) use commands::{program_name, sleep_duration, unescape};
 pub(crate) use script::{FileChange, Interpreter, RunEvent, Script, ScriptEnvironment, compile, sets_errexit};

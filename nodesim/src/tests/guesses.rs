@@ -8,17 +8,17 @@ use super::poll;
 use crate::{LogCollector, simulation_config_map};
 
 const NODE: &str = "node-00000";
-const GUESSED: &str = "kelson.dev/Guessed";
+pub(super) const GUESSED: &str = "kelson.dev/Guessed";
 
-fn job(image: &str, command: &[&str]) -> Value {
+pub(super) fn job(image: &str, command: &[&str]) -> Value {
     json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": image, "command": command}]})
 }
 
-fn script(text: &str) -> Value {
+pub(super) fn script(text: &str) -> Value {
     job("busybox", &["sh", "-ec", text])
 }
 
-fn state(pod: &Value) -> &Value {
+pub(super) fn state(pod: &Value) -> &Value {
     &pod["status"]["containerStatuses"][0]["state"]
 }
 
@@ -35,11 +35,11 @@ pub(super) async fn shows(cluster: &Cluster, name: &str, text: &str) -> Value {
 async fn a_guess_shows_in_status_and_log_and_the_strict_setting_fails_it() {
     let cases = [
         (job("python", &["python", "-c", "raise SystemExit(3)"]), Some("`python`")),
-        (job("busybox", &["wget", "http://no-such-service"]), Some("`wget`")),
+        (job("busybox", &["wget", "http://example.com"]), Some("`wget`")),
         (job("example.com/app", &[]), Some("the entry point")),
         (job("redis", &["redis-cli", "ping"]), Some("`redis-cli`")),
-        (script("echo a; nc -z db 1; echo b"), Some("`nc`")),
-        (script("test $(curl -w '%{http_code}' web) = 200"), Some("`curl`")),
+        (script("echo a; nc -z db.example 1; echo b"), Some("`nc`")),
+        (script("test $(curl -w '%{http_code}' example.com) = 200"), Some("`curl`")),
         (script("test -f /etc/app.conf"), Some("`test`")),
         (script("false; echo on"), Some("`set -e`")),
         (script("P=hunter2; $P"), Some("`$...`")),

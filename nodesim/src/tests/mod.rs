@@ -1,5 +1,6 @@
 //! Tests of the complete simulator.
 
+mod calls;
 mod cluster;
 mod gateway;
 mod guesses;

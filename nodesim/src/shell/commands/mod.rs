@@ -6,7 +6,6 @@
 //! | `filters.rs` | `grep`, `awk`, `cut`, `head`, `tail`, `sort`, `tr`, `uniq`, `wc` |
 //! | `conditions.rs` | `test`, `[` |
 //! | `sleep.rs` | `sleep` |
-//! | `http.rs` | `curl`, `wget` |
 //! | `files.rs`, `tar.rs` | `cat`, `ls`, `cp`, `rm`, `find`, `tar` and others, on the file system of `kubectl exec` |
 //!
 //! A new command that prints or filters is one function and one row of the table. Built-in commands such as `cd` and
@@ -15,7 +14,6 @@
 pub(super) mod conditions;
 mod files;
 mod filters;
-mod http;
 mod print;
 mod sleep;
 mod table;
@@ -23,6 +21,6 @@ mod tar;
 
 pub(super) use filters::{FilterArguments, FilterFunction};
 pub(super) use print::ProcessInfo;
-pub(crate) use print::program_name;
+pub(crate) use print::{program_name, unescape};
 pub(crate) use sleep::sleep_duration;
 pub(super) use table::{Builtin, CommandKind, exit_code};

@@ -119,7 +119,7 @@ pub(super) fn seq(args: &[String], process: &dyn ProcessInfo) -> Option<String> 
 }
 
 /// Replaces the escape sequences of line breaks, tabs and backslashes.
-pub(super) fn unescape(text: &str) -> String {
+pub(crate) fn unescape(text: &str) -> String {
     substitute(text, '\\', |letter| match letter {
         'n' => Some("\n"),
         't' => Some("\t"),

@@ -1,8 +1,8 @@
 //! The table of all commands.
 
 use super::filters::{self, FilterFunction};
-use super::http;
 use super::print::{self, PrintFunction};
+use crate::plan::client_call::{curl_output, wget_output};
 
 /// What a command does.
 #[derive(Clone, Copy)]
@@ -18,8 +18,8 @@ pub(crate) enum CommandKind {
     /// Reads or changes files.
     File,
     Tar,
-    /// Prints the response to a request. `kubectl exec` does not have it.
-    HttpClient(fn(&[String]) -> String),
+    /// Prints the response to a request, given whether there is one. `kubectl exec` does not have it.
+    HttpClient(fn(&[String], bool) -> String),
     /// Creates a link. `kubectl exec` does not have it, because its file system has no links.
     Link,
 }
@@ -106,8 +106,8 @@ impl CommandKind {
             "tar" => CommandKind::Tar,
             "ln" => CommandKind::Link,
 
-            "curl" => CommandKind::HttpClient(http::curl),
-            "wget" => CommandKind::HttpClient(http::wget),
+            "curl" => CommandKind::HttpClient(curl_output),
+            "wget" => CommandKind::HttpClient(wget_output),
             _ => return None,
         })
     }

@@ -10,6 +10,9 @@ use crate::shell::commands::{
     Builtin, CommandKind, FilterArguments, ProcessInfo, conditions, exit_code, program_name, sleep_duration,
 };
 
+/// Number of failed calls after which a script counts as waiting for their destination.
+const MAX_FAILED_CALLS: u32 = 2_000;
+
 /// The process of a script at an offset from its start.
 struct ScriptProcess<'a> {
     environment: &'a dyn ScriptEnvironment,
@@ -60,16 +63,27 @@ fn mounted_output(name: &str, args: &[String], environment: &dyn ScriptEnvironme
     }
 }
 
+/// Returns output and exit code of a filter that reads `input`.
+fn filtered(name: &str, args: &[String], input: &str) -> Option<(String, i32)> {
+    let CommandKind::Filter(filter) = CommandKind::find(name)? else { return None };
+    let arguments = FilterArguments::parse(name, args);
+    let output = filter(&arguments, input.as_bytes()).filter(|_| arguments.files.is_empty())?;
+    Some((String::from_utf8_lossy(&output.content).into_owned(), output.status))
+}
+
 impl Interpreter {
     /// Runs a command. Its output is logged if `shown` is set. An unknown program can be a server if `last` is set.
+    /// `input` is the output of a failed call before it.
     pub(super) fn run(
         &mut self,
         mut argv: &[String],
+        input: Option<String>,
         shown: bool,
         mut last: bool,
         environment: &dyn ScriptEnvironment,
     ) {
         let status = std::mem::take(&mut self.status);
+        self.failed_output = None;
         let (name, args, kind) = loop {
             let Some((name, args)) = argv.split_first() else { return };
             let name = program_name(name);
@@ -80,6 +94,13 @@ impl Interpreter {
             }
             argv = args;
         };
+        let known = input.and_then(|input| filtered(name, args, &input));
+        if let Some((output, status)) = known.or_else(|| self.failed_call(name, args, environment)) {
+            self.print(if shown { &output } else { "" });
+            self.failed_output = Some(output);
+            self.status = status;
+            return;
+        }
         match kind {
             Some(CommandKind::Print(print)) if let Some(text) = print(args, &self.process(environment)) => {
                 if shown {
@@ -114,6 +135,23 @@ impl Interpreter {
                 }
             }
         }
+    }
+
+    /// Runs a network client that is known to fail. Returns its output and exit code.
+    fn failed_call(
+        &mut self,
+        name: &str,
+        args: &[String],
+        environment: &dyn ScriptEnvironment,
+    ) -> Option<(String, i32)> {
+        let call = environment.failed_call(name, args, self.time)?;
+        self.time = self.time.saturating_add(call.duration);
+        self.print(&call.message);
+        self.failed_calls = self.failed_calls.saturating_add(1);
+        if call.is_lasting && self.failed_calls > MAX_FAILED_CALLS {
+            self.end(None);
+        }
+        Some((call.output, call.exit_code))
     }
 
     fn process<'a>(&self, environment: &'a dyn ScriptEnvironment) -> ScriptProcess<'a> {
@@ -198,24 +236,27 @@ impl Interpreter {
         let (first, filters) = stages.split_first()?;
         let (name, args) = first.split_first()?;
         let name = program_name(name);
-        let output = match CommandKind::find(name)? {
-            CommandKind::Print(print) => print(args, &self.process(environment))?,
-            CommandKind::File => mounted_output(name, args, environment)?,
-            CommandKind::HttpClient(request) => {
+        let failure = self.failed_call(name, args, environment);
+        let has_failed = failure.is_some();
+        let first = match CommandKind::find(name) {
+            _ if has_failed => failure?,
+            Some(CommandKind::Print(print)) => (print(args, &self.process(environment))?, 0),
+            Some(CommandKind::File) => (mounted_output(name, args, environment)?, 0),
+            Some(CommandKind::HttpClient(request)) => {
                 self.note_guess(name);
-                request(args)
+                (request(args, true), 0)
             }
             _ => return None,
         };
-        filters.iter().try_fold(output, |input, argv| {
+        let (output, status) = filters.iter().try_fold(first, |(input, _), argv| {
             let (name, args) = argv.split_first()?;
             let name = program_name(name);
-            if matches!(name, "cat" | "tee" | "xargs") {
-                return Some(input);
-            }
-            let CommandKind::Filter(filter) = CommandKind::find(name)? else { return None };
-            let output = filter(&FilterArguments::parse(name, args), input.as_bytes())?;
-            Some(String::from_utf8_lossy(&output.content).into_owned())
-        })
+            if matches!(name, "cat" | "tee" | "xargs") { Some((input, 0)) } else { filtered(name, args, &input) }
+        })?;
+        if has_failed {
+            self.failed_output = Some(String::new());
+            self.status = status;
+        }
+        Some(output)
     }
 }

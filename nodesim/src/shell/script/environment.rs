@@ -1,6 +1,7 @@
 //! What a script can find out about its container.
 
 use crate::Millis;
+use crate::plan::client_call::FailedCall;
 
 /// Environment of a script. The defaults are those of a script that knows nothing about its container.
 pub(crate) trait ScriptEnvironment {
@@ -34,6 +35,10 @@ pub(crate) trait ScriptEnvironment {
     }
     /// Returns the names in a directory of a mounted volume. `None` if there is none at this path.
     fn directory(&self, _path: &str) -> Option<Vec<String>> {
+        None
+    }
+    /// Returns the result of a command at an offset from the start, if it is a network client that is known to fail.
+    fn failed_call(&self, _name: &str, _args: &[String], _offset: Millis) -> Option<FailedCall> {
         None
     }
     /// Whether earlier runs left a file. `None` if it is not on a writable volume.

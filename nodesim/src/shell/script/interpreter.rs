@@ -80,6 +80,9 @@ pub(crate) struct Interpreter {
     pub(super) errexit: bool,
     /// The first step whose result was guessed.
     pub guess: Option<String>,
+    /// The output of the latest step, if that was a failed call or has filtered its output.
+    pub(super) failed_output: Option<String>,
+    pub(super) failed_calls: u32,
 }
 
 impl Interpreter {
@@ -111,12 +114,17 @@ impl Interpreter {
                 Some(op) => {
                     self.step(op, environment, horizon, skip);
                     // A real shell may end here, unless the failure is that of a condition.
-                    let has_failed = matches!(op, Op::Run { .. }) && self.status != 0;
+                    let has_failed = matches!(op, Op::Run { .. } | Op::Assign(..)) && self.status != 0;
                     if self.errexit
                         && has_failed
                         && !matches!(script.ops.get(self.pc), None | Some(Op::JumpIf(..) | Op::Not))
                     {
-                        self.note_guess("set -e");
+                        match op {
+                            _ if self.failed_output.is_none() => self.note_guess("set -e"),
+                            // The last stage of a pipe decides.
+                            Op::Run { shown: false, target: None, .. } => {}
+                            _ => self.end(Some(self.status)),
+                        }
                     }
                 }
             }
@@ -137,6 +145,7 @@ impl Interpreter {
 
     fn step(&mut self, op: &Op, environment: &dyn ScriptEnvironment, horizon: Millis, skip: bool) {
         self.pc += 1;
+        let input = self.failed_output.take();
         match op {
             Op::Run { words, shown, target, last } => {
                 let argv = self.expand_all(words, environment);
@@ -145,7 +154,7 @@ impl Interpreter {
                     self.record_file(file, true);
                 }
                 let was_known = self.guess.is_none();
-                self.run(&argv, *shown, *last, environment);
+                self.run(&argv, input, *shown, *last, environment);
                 if was_known && self.guess.is_some() && words.iter().take(2).any(|word| word.literal().is_none()) {
                     // The name of the command may be the value of a Secret.
                     let first = words.first().and_then(|word| word.literal()).map_or("$...", program_name);
@@ -156,7 +165,7 @@ impl Interpreter {
             Op::Assign(name, value) => {
                 let value = self.expand(value, environment);
                 self.assign(name, value);
-                self.status = 0;
+                self.status = if self.failed_output.is_some() { self.status } else { 0 };
             }
             Op::Background(words) => {
                 let argv = self.expand_all(words, environment);

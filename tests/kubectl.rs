@@ -419,3 +419,40 @@ fn is_told_what_is_wrong(kubectl: &Kubectl) {
     kubectl.fails(&["get", "pods", "--field-selector", "spec.colour=red"], "field label not supported");
     kubectl.fails(&["delete", "namespace", "kube-system"], "forbidden");
 }
+
+const KWOK_NODE: &str = "{apiVersion: v1, kind: Node,
+  metadata: {name: kwok-0, annotations: {kwok.x-k8s.io/node: fake}, labels: {type: kwok}},
+  spec: {taints: [{key: kwok.x-k8s.io/node, value: fake, effect: NoSchedule}]},
+  status: {allocatable: {cpu: 32, memory: 256Gi, pods: 110}, capacity: {cpu: 32, memory: 256Gi, pods: 110}}}";
+
+const KWOK_POD: &str = "{apiVersion: v1, kind: Pod, metadata: {name: fake},
+  spec: {tolerations: [{key: kwok.x-k8s.io/node, operator: Exists}],
+    containers: [{name: c, image: fake-image, resources: {requests: {cpu: 30}}}]}}";
+
+const KWOK_STAGES: &str = "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition,
+  metadata: {name: stages.kwok.x-k8s.io, annotations: {api-approved.kubernetes.io: unapproved}},
+  spec: {group: kwok.x-k8s.io, scope: Cluster, names: {kind: Stage, plural: stages},
+    versions: [{name: v1alpha1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]}}";
+
+const KWOK_STAGE: &str = "{apiVersion: kwok.x-k8s.io/v1alpha1, kind: Stage, metadata: {name: slow}}";
+
+/// The steps of KWOK's manual, without a kwok controller.
+#[test]
+fn a_node_for_kwok_runs_a_scheduled_pod_and_a_stage_gets_a_warning() {
+    let cluster = Cluster::dev(1, &[]);
+    let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) else { return };
+    let create = |manifest: &str| {
+        let (is_created, text) = kubectl.piped(&["create", "--validate=false", "-f", "-"], manifest);
+        assert!(is_created, "{text}");
+        text
+    };
+    for manifest in [KWOK_STAGES, KWOK_NODE, KWOK_POD] {
+        assert!(!create(manifest).contains("Warning"));
+    }
+
+    kubectl.ok(&["wait", "--for=condition=Ready", "pod/fake", "--timeout=60s"]);
+    assert_eq!(kubectl.ok(&["get", "pod", "fake", "-o", "jsonpath={.spec.nodeName}"]), "kwok-0");
+    kubectl.ok(&["logs", "fake"]);
+    let text = create(KWOK_STAGE);
+    assert!(text.contains("Warning: Stage slow has no effect unless a kwok controller runs"), "{text}");
+}

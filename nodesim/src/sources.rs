@@ -12,6 +12,10 @@ use rustc_hash::FxHashMap;
 
 use crate::inline_volume::InlineVolumes;
 
+/// Many charts leave a password or the certificate of their webhook to a hook or an operator.
+const SECRET_REMEDY: &str =
+    " (simulated pods write no Secrets: create it, or run its writer on a real node or with `kelson run`)";
+
 /// Resource of a source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SourceKind {
@@ -196,7 +200,8 @@ impl Sources {
     pub fn wait_for_missing(&mut self, kind: SourceKind, key: &str, pod: &Arc<str>) -> SourceError {
         let Found::Missing = self.get_or_wait(kind, key, pod) else { return SourceError::Waiting };
         let name = key.split_once('/').map_or(key, |(_, name)| name);
-        SourceError::Failed(format!("{} \"{name}\" not found", kind.name()))
+        let remedy = if kind == SourceKind::Secret { SECRET_REMEDY } else { "" };
+        SourceError::Failed(format!("{} \"{name}\" not found{remedy}", kind.name()))
     }
 
     /// Asks for the watch of a resource, unless it has one.

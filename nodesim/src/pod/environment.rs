@@ -453,7 +453,7 @@ mod tests {
         assert_eq!(error(from, &[]), "configmap \"settings\" not found");
         let reference = json!({"secretKeyRef": {"name": "keys", "key": "a"}});
         let env = json!({"env": [{"name": "A", "valueFrom": reference}]});
-        assert_eq!(error(env.clone(), &[]), "secret \"keys\" not found");
+        assert!(error(env.clone(), &[]).starts_with("secret \"keys\" not found (simulated pods write no Secrets: "));
         assert_eq!(error(env, &[(SourceKind::Secret, "n/keys", &[])]), "couldn't find key a in Secret n/keys");
         let optional = json!([{"configMapRef": {"name": "settings", "optional": true}}]);
         let container = json!({"name": "c", "image": "i", "envFrom": optional});

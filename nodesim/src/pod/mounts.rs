@@ -9,10 +9,6 @@ use crate::node::Node;
 use crate::plan::volumes::{FileSource, VolumeContent, VolumePlan};
 use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 
-/// Many charts leave the certificate of their webhook to a Job or an operator.
-const SECRET_REMEDY: &str =
-    " (simulated pods write no Secrets: create it, or run its writer on a real node or with `kelson run`)";
-
 fn set_up_failure(volume: &str, reason: &str) -> SourceError {
     SourceError::Failed(format!("MountVolume.SetUp failed for volume \"{volume}\" : {reason}"))
 }
@@ -32,12 +28,7 @@ fn check_files(file: &FileSource, pod: &Arc<str>, sources: &mut Sources) -> Resu
     let source = match sources.table.get(*kind, &key) {
         Found::Present(_) | Found::Missing if *optional => return Ok(()),
         Found::Present(source) => source,
-        _ => {
-            return Err(match sources.wait_for_missing(*kind, &key, pod) {
-                SourceError::Failed(why) if *kind == SourceKind::Secret => SourceError::Failed(why + SECRET_REMEDY),
-                error => error,
-            });
-        }
+        _ => return Err(sources.wait_for_missing(*kind, &key, pod)),
     };
 
     let missing = items.iter().find(|(item, _)| source.data().is_none_or(|data| !data.contains_key(item)));

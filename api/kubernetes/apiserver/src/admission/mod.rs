@@ -32,6 +32,7 @@ mod quota;
 mod runtime_class;
 mod service_account;
 mod signing;
+mod simulation;
 mod state;
 mod storage;
 mod table;

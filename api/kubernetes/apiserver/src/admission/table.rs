@@ -11,7 +11,7 @@ use super::chain::{Resources, Step, Table};
 use super::{
     Operation, Plugin, configured, dynamic, external_ips, images, limits, namespace, node_enrollment, node_identity,
     node_restriction, node_selector, nodes, owners, phases, pod_security, pods, priority, privileged, protection,
-    quota, runtime_class, service_account, signing, storage, toleration_restriction,
+    quota, runtime_class, service_account, signing, simulation, storage, toleration_restriction,
 };
 use crate::auth::enrollment;
 use crate::auth::node::node_of;
@@ -175,6 +175,12 @@ fn validating(cluster: &ClusterState) -> Vec<Step> {
         Step::of(Plugin::PodSecurity, Check(pod_security::check_workload))
             .on(WRITE, pod_security::WORKLOADS)
             .reads(&[Namespaces]),
+        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_hook))
+            .on(CREATE, simulation::HOOKS)
+            .reads(&[]),
+        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_kwok))
+            .on(WRITE, simulation::KWOK)
+            .reads(&[]),
         // Validating policies and webhooks. The mutating ones run between the first two phases, and the row is idle
         // only if none of the four kinds has a rule for the request.
         Step::when(true, run_hooks).idle_if(|attributes| !phases::validates_with_hooks(attributes)).reads_entries_if(

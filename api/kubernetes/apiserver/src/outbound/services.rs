@@ -107,6 +107,15 @@ impl ServiceResolver {
         likely.filter_map(|entry| entry.parse()).filter(|slice| text_at(slice, SERVICE_LABEL) == name).collect()
     }
 
+    /// Whether a Node claims to be simulated, or is one for KWOK. It is good for a warning, and for no decision.
+    pub fn has_simulated_node(&self) -> bool {
+        let marks = [SIMULATED_PROVIDER, "\"kwok.x-k8s.io/node\":\"fake\""].map(memchr::memmem::Finder::new);
+        self.nodes.entries("").iter().any(|node| {
+            let text = node.object_bytes();
+            marks.iter().any(|mark| mark.find(&text).is_some())
+        })
+    }
+
     /// A Node that claims to be simulated. Only its kubelet can confirm that.
     pub(super) fn simulated_node(&self, name: &str) -> Option<Value> {
         self.nodes.object("", name).filter(|node| text_at(node, "/spec/providerID").starts_with(SIMULATED_PROVIDER))

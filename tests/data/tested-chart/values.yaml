@@ -1,0 +1,1 @@
+selects: shop

@@ -37,6 +37,12 @@ use crate::vm::size::{VmSize, allocatable_storage_bytes};
 
 /// Maximum number of images in a node's status, which is the kubelet's default.
 const MAX_IMAGES: usize = 50;
+/// Most labels of a node beside those of its class.
+const USUAL_LABELS: usize = 10;
+const PROVIDER_PREFIX: &str =
+    "azure:///subscriptions/simulated/resourceGroups/kelson/providers/Microsoft.Compute/virtualMachines/";
+/// Annotation by which the API server recognizes a simulated node that has another provider ID.
+const SIMULATED: &str = "kelson.dev/simulated";
 /// An amount that no pods reach, and to which thresholds can be added.
 const UNLIMITED: i64 = i64::MAX / 2;
 
@@ -300,18 +306,23 @@ impl Node {
 
     fn default_labels<'a>(&'a self, settings: &'a ClusterSettings) -> Vec<(&'a str, Cow<'a, str>)> {
         let pool = self.class.pool.as_str();
-        let mut labels: Vec<(&'a str, Cow<'a, str>)> = vec![
+        let mut labels: Vec<(&'a str, Cow<'a, str>)> = Vec::with_capacity(USUAL_LABELS + self.class.labels.len());
+        labels.extend([
             ("kubernetes.io/hostname", self.name.as_ref().into()),
             ("kubernetes.io/os", self.class.os.as_str().into()),
             ("kubernetes.io/arch", self.size.arch.into()),
             // Kubelets still set the names from before 1.14, and many published manifests select by them.
             ("beta.kubernetes.io/os", self.class.os.as_str().into()),
             ("beta.kubernetes.io/arch", self.size.arch.into()),
-            ("node.kubernetes.io/instance-type", self.size.name.into()),
-            ("topology.kubernetes.io/region", settings.region.as_ref().into()),
-            ("kubernetes.azure.com/agentpool", pool.into()),
-            ("agentpool", pool.into()),
-        ];
+        ]);
+        if self.options.provider_prefix.is_none() {
+            labels.extend([
+                ("node.kubernetes.io/instance-type", self.size.name.into()),
+                ("topology.kubernetes.io/region", settings.region.as_ref().into()),
+                ("kubernetes.azure.com/agentpool", pool.into()),
+                ("agentpool", pool.into()),
+            ]);
+        }
         if !self.zone.is_empty() {
             labels.push(("topology.kubernetes.io/zone", format!("{}-{}", settings.region, self.zone).into()));
         }
@@ -368,11 +379,14 @@ impl Node {
             "spec": {
                 "podCIDR": cidr,
                 "podCIDRs": [cidr],
-                "providerID": format!("azure:///subscriptions/simulated/resourceGroups/kelson/providers/Microsoft.Compute/virtualMachines/{}", self.name),
+                "providerID": format!("{}{}", self.options.provider_prefix.unwrap_or(PROVIDER_PREFIX), self.name),
             },
         });
         *api::Node::of_mut(&mut node).status_mut() = self.status(settings, images, now).into();
         *api::Node::of_mut(&mut node).metadata_mut().labels_mut() = Value::Object(labels).into();
+        if self.options.provider_prefix.is_some() {
+            *api::Node::of_mut(&mut node).metadata_mut().annotations_mut() = json!({SIMULATED: "true"}).into();
+        }
         if !self.class.taints.is_empty() {
             *api::Node::of_mut(&mut node).spec_mut().taints_mut() = json!(self.class.taints).into();
         }

@@ -6,8 +6,8 @@ use super::{Pod, StepContext};
 use crate::node::Node;
 use crate::sources::{SourceError, SourceKind};
 
-/// Label of the nodes of a managed cluster with a `networkPolicy`.
-const POLICY_LABEL: &str = "kubernetes.azure.com/network-policy";
+/// Labels of the nodes of a cluster that enforces policies: in Azure, and elsewhere.
+const POLICY_LABELS: [&str; 2] = ["kubernetes.azure.com/network-policy", "kelson.dev/network-policy"];
 
 fn reason(client: &str) -> String {
     format!("simulated nodes cannot apply the cluster's NetworkPolicies to `{client}`; run the pod on a real VM")
@@ -16,7 +16,8 @@ fn reason(client: &str) -> String {
 impl Pod {
     /// The network client of a container, if its node is to enforce policies.
     fn filtered_client(&self, index: usize, node: &Node) -> Option<&'static str> {
-        self.plan.containers[index].network_client.filter(|_| node.class.labels.contains_key(POLICY_LABEL))
+        let client = self.plan.containers[index].network_client?;
+        POLICY_LABELS.iter().any(|label| node.class.labels.contains_key(*label)).then_some(client)
     }
 
     /// Whether NetworkPolicies matter to one of its containers.

@@ -47,6 +47,8 @@ pub struct VmOptions {
     pub os_disk_gib: Option<u32>,
     /// Whether its node is not ready until the pod of a network plugin runs on it.
     pub needs_network_plugin: bool,
+    /// The start of the provider ID of a node outside of a cloud. Such a node has only the labels of any kubelet.
+    pub provider_prefix: Option<&'static str>,
 }
 
 impl Default for NodeClass {

@@ -15,6 +15,8 @@ const SERVICE_LABEL: &str = "/metadata/labels/kubernetes.io~1service-name";
 
 /// Start of the provider ID of simulated nodes.
 const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
+/// Annotation of the simulated nodes that have another provider ID.
+const SIMULATED_ANNOTATION: &str = "kelson.dev/simulated";
 
 /// Services and their endpoints.
 #[derive(Clone)]
@@ -109,7 +111,8 @@ impl ServiceResolver {
 
     /// Whether a Node claims to be simulated, or is one for KWOK. It is good for a warning, and for no decision.
     pub fn has_simulated_node(&self) -> bool {
-        let marks = [SIMULATED_PROVIDER, "\"kwok.x-k8s.io/node\":\"fake\""].map(memchr::memmem::Finder::new);
+        let marks = [SIMULATED_PROVIDER, SIMULATED_ANNOTATION, "\"kwok.x-k8s.io/node\":\"fake\""]
+            .map(memchr::memmem::Finder::new);
         self.nodes.entries("").iter().any(|node| {
             let text = node.object_bytes();
             marks.iter().any(|mark| mark.find(&text).is_some())
@@ -118,7 +121,10 @@ impl ServiceResolver {
 
     /// A Node that claims to be simulated. Only its kubelet can confirm that.
     pub(super) fn simulated_node(&self, name: &str) -> Option<Value> {
-        self.nodes.object("", name).filter(|node| text_at(node, "/spec/providerID").starts_with(SIMULATED_PROVIDER))
+        self.nodes.object("", name).filter(|node| {
+            text_at(node, "/spec/providerID").starts_with(SIMULATED_PROVIDER)
+                || node["metadata"]["annotations"][SIMULATED_ANNOTATION] == "true"
+        })
     }
 
     /// Whether an endpoint is on such a Node.

@@ -163,7 +163,7 @@ impl Pod {
         }
         container.stage = Stage::Running(Running { since: now, exit, oom, on_term: outcome.on_term, post_start_done });
         let waits = plan.probes.iter().any(|probe| probe.kind == ProbeKind::Startup);
-        container.start_probes(&plan.probes, waits, now, post_start_done);
+        container.start_probes(&plan.probes, waits, context.simulation.probe_start(now), post_start_done);
         container.files = if self.plan.needs_files(index) { outcome.files.into() } else { Box::default() };
         (container.started, container.ready) = (false, false);
         self.record_normal(index, context, "Created", || format!("Container created: {}", plan.name));
@@ -229,7 +229,7 @@ impl Pod {
                 (ProbeKind::Startup, ProbeOutcome::Passed) => {
                     container.started = true;
                     // The other probes start now.
-                    container.start_probes(&plan.probes, false, running.since, now);
+                    container.start_probes(&plan.probes, false, context.simulation.probe_start(running.since), now);
                     return true;
                 }
                 (ProbeKind::Liveness, ProbeOutcome::Passed) => {}

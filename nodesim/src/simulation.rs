@@ -1,17 +1,23 @@
 //! The settings of the simulation: one ConfigMap, which the section `simulation` of a cluster file fills.
 
+pub(crate) mod answers;
+
 use std::sync::Arc;
 
+use http::{Method, Uri};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use self::answers::{CalledPod, ExecRule, HttpRule};
+use crate::Millis;
 use crate::plan::image;
 
 pub(crate) const NAMESPACE: &str = "kube-system";
 pub(crate) const NAME: &str = "kelson-simulation";
 pub(crate) const KEY: &str = "simulation.yaml";
-/// Each start of a container searches the rules.
+/// Each start of a container, and each call, searches the rules of its list.
 const MAX_RULES: usize = 1_000;
+const FIELDS: &str = "strict, calls, images, exec, http and probeDelays";
 
 /// What becomes of webhook, conversion and APIService calls to a pod that is only simulated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -78,6 +84,9 @@ pub(crate) struct SimulationSettings {
     pub strict: bool,
     pub calls: CallPolicy,
     images: Vec<ImageRule>,
+    exec: Vec<ExecRule>,
+    http: Vec<HttpRule>,
+    skips_probe_delays: bool,
     /// Why the ConfigMap cannot be used. No container starts then, and no call is skipped.
     pub error: Option<String>,
 }
@@ -113,6 +122,27 @@ impl SimulationSettings {
         })
     }
 
+    /// The first rule for a command.
+    pub fn exec_rule(&self, pod: &CalledPod, container: &str, argv: &[String]) -> Option<&ExecRule> {
+        let command = argv.join(" ");
+        self.exec.iter().find(|rule| rule.applies(pod, container, &command))
+    }
+
+    /// The first rule for a request.
+    pub fn http_rule(&self, pod: &CalledPod, port: u16, method: &Method, uri: &Uri) -> Option<&HttpRule> {
+        self.http.iter().find(|rule| rule.applies(pod, port, method, uri))
+    }
+
+    /// Whether a rule names this port of a pod.
+    pub fn opens_port(&self, pod: &CalledPod, port: u16) -> bool {
+        self.http.iter().any(|rule| rule.opens(pod, port))
+    }
+
+    /// The time from which the initial delays of probes count, for a container that has started at `since`.
+    pub fn probe_start(&self, since: Millis) -> Millis {
+        if self.skips_probe_delays { 0 } else { since }
+    }
+
     /// Parses the section. The error begins with the path of the field.
     fn parse(section: &Value) -> Result<SimulationSettings, String> {
         let mut settings = SimulationSettings::default();
@@ -120,28 +150,30 @@ impl SimulationSettings {
             return Ok(settings);
         }
 
-        for (field, value) in section.as_object().ok_or("simulation: expected the fields strict, calls and images")? {
+        for (field, value) in section.as_object().ok_or_else(|| format!("simulation: expected the fields {FIELDS}"))? {
             let invalid = |why: &str| format!("simulation.{field}: {why}");
+            let flag = || value.as_bool().ok_or_else(|| invalid("expected true or false"));
             match field.as_str() {
-                "strict" => settings.strict = value.as_bool().ok_or_else(|| invalid("expected true or false"))?,
+                "strict" => settings.strict = flag()?,
+                "probeDelays" => settings.skips_probe_delays = !flag()?,
                 "calls" => {
                     settings.calls = CallPolicy::deserialize(value).map_err(|_| invalid("expected skip or fail"))?
                 }
-                "images" => {
-                    let rules = value.as_array().filter(|rules| rules.len() <= MAX_RULES);
-                    let rules =
-                        rules.ok_or_else(|| invalid(&format!("expected a list of at most {MAX_RULES} rules")))?;
-                    for (index, rule) in rules.iter().enumerate() {
-                        let rule =
-                            ImageRule::parse(rule).map_err(|why| format!("simulation.images[{index}]: {why}"))?;
-                        settings.images.push(rule);
-                    }
-                }
-                _ => return Err(invalid("unknown field, expected strict, calls or images")),
+                "images" => settings.images = parse_rules(field, value, ImageRule::parse)?,
+                "exec" => settings.exec = parse_rules(field, value, ExecRule::parse)?,
+                "http" => settings.http = parse_rules(field, value, HttpRule::parse)?,
+                _ => return Err(invalid(&format!("unknown field; the fields are {FIELDS}"))),
             }
         }
         Ok(settings)
     }
+}
+
+fn parse_rules<T>(field: &str, list: &Value, parse: fn(&Value) -> Result<T, String>) -> Result<Vec<T>, String> {
+    let rules = list.as_array().filter(|rules| rules.len() <= MAX_RULES);
+    let rules = rules.ok_or_else(|| format!("simulation.{field}: expected a list of at most {MAX_RULES} rules"))?;
+    let parse_one = |(index, rule)| parse(rule).map_err(|why| format!("simulation.{field}[{index}]: {why}"));
+    rules.iter().enumerate().map(parse_one).collect()
 }
 
 /// Whether a text matches a pattern in which `*` stands for any text.
@@ -180,6 +212,10 @@ mod tests {
             ("images: [{image: a}]", "simulation.images[0]: set behavior"),
             ("images: [{image: a, behavior: server, exitCode: 1}]", "need behavior: job"),
             ("images: [{image: a, behavior: job, code: 1}]", "unknown field `code`"),
+            ("exec: [{stdout: a}]", "simulation.exec[0]: missing field `command`"),
+            ("exec: [{command: a, exitCode: 256}]", "simulation.exec[0]: invalid value"),
+            ("http: [{path: api}]", "simulation.http[0]: path must begin with /"),
+            ("http: [{path: /, status: 101}]", "status must be from 200"),
             ("[]", "expected the fields"),
         ] {
             let settings = SimulationSettings::read(Some(&text.into()));
@@ -205,6 +241,39 @@ mod tests {
             ["2", "2", "3"].map(Some)
         );
         assert_eq!([user("app:3", ""), user("other/app:2", "")], [None, None]);
+    }
+
+    #[test]
+    fn the_first_rule_that_selects_a_call_answers_it() {
+        let text = "exec:
+- {command: 'dbctl role', pod: '*-0', stdout: primary}
+- {command: '*dbctl *', container: db, image: db, stdout: replica}
+http:
+- {path: '/state?full=*', method: post, status: 201}
+- {path: /state, port: 81, body: {ok: true}}";
+        let settings = SimulationSettings::read(Some(&text.into()));
+        let pod = |name: &str, image: &str| CalledPod {
+            name: name.into(),
+            images: [image.into()].into(),
+            ..CalledPod::default()
+        };
+
+        let output = |pod: CalledPod, container| {
+            settings.exec_rule(&pod, container, &["dbctl", "role"].map(String::from)).map(|rule| rule.stdout.as_str())
+        };
+        assert_eq!(output(pod("db-0", "db:2"), "db"), Some("primary"));
+        assert_eq!(output(pod("db-1", "db:2"), "db"), Some("replica"));
+        assert_eq!([output(pod("db-1", "web"), "db"), output(pod("db-1", "db"), "web")], [None, None]);
+
+        let pod = pod("db-0", "db");
+        let response = |port, method, uri| {
+            let (status, _, body) = settings.http_rule(&pod, port, &method, &Uri::from_static(uri))?.response();
+            Some((status.as_u16(), body))
+        };
+        assert_eq!(response(80, Method::POST, "/state?full=1"), Some((201, String::new())));
+        assert_eq!(response(81, Method::GET, "/state?full=1"), Some((200, r#"{"ok":true}"#.into())));
+        assert_eq!(response(80, Method::GET, "/state"), None);
+        assert_eq!([80, 81].map(|port| settings.opens_port(&pod, port)), [false, true]);
     }
 
     fn backtracks(pattern: &[u8], text: &[u8]) -> bool {

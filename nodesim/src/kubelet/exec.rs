@@ -1,7 +1,7 @@
 //! `/exec` and `/attach`: commands in simulated containers, and their output.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -25,6 +25,7 @@ use crate::shell::ScriptEnvironment;
 use crate::shell::session::{
     FileSystem, Input, Interrupts, Output, Quota, Session, SessionContainer, Streams, Terminal,
 };
+use crate::simulation::answers::CalledPod;
 
 /// Protocols of remote commands, the preferred one first.
 const PROTOCOLS: &[&str] = &["v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io"];
@@ -70,27 +71,45 @@ impl ContainerFiles {
     }
 }
 
-/// A running container, with the tokens on its volumes.
-struct RunningContainer(ProgramEnvironment, HashMap<TokenWanted, Vec<u8>>);
+/// The container of one command.
+struct RunningContainer {
+    environment: ProgramEnvironment,
+    /// The tokens on its volumes.
+    tokens: HashMap<TokenWanted, Vec<u8>>,
+    /// The first program of the command that the shell lacks.
+    missing_program: OnceLock<String>,
+}
+
+impl RunningContainer {
+    fn pod(&self) -> CalledPod {
+        let (namespace, name, uid) = self.environment.identity();
+        let image = self.environment.plan.containers[self.environment.index].image.clone();
+        CalledPod { namespace: namespace.into(), name: name.into(), uid: uid.into(), images: [image].into() }
+    }
+}
 
 impl SessionContainer for RunningContainer {
     fn hostname(&self) -> String {
-        self.0.hostname()
+        self.environment.hostname()
     }
 
     fn variables(&self) -> Vec<(String, String)> {
-        self.0.variables()
+        self.environment.variables()
     }
 
     fn mounted_file(&self, path: &str) -> Option<Vec<u8>> {
-        match self.0.file(path)? {
+        match self.environment.file(path)? {
             FileContent::Text(content) => Some(content),
-            FileContent::Token(wanted) => self.1.get(&wanted).cloned(),
+            FileContent::Token(wanted) => self.tokens.get(&wanted).cloned(),
         }
     }
 
     fn mounted_directory(&self, path: &str) -> Option<Vec<String>> {
-        self.0.directory(path)
+        self.environment.directory(path)
+    }
+
+    fn note_missing_program(&self, name: &str) {
+        self.missing_program.get_or_init(|| name.into());
     }
 }
 
@@ -149,7 +168,8 @@ fn find(shared: &SimulatorState, request: PodRequest<'_>) -> Result<(RunningCont
     let running = index.and_then(|index| Some((index, pod.containers[index].running_since()?)));
     let (index, started) = running.ok_or_else(|| format!("container not found (\"{container}\")"))?;
     let environment = ProgramEnvironment::new(pod, index, started, node, &core.agents.runtime.timings);
-    Ok((RunningContainer(environment, HashMap::new()), (pod.uid.clone(), container.into(), started)))
+    let running = RunningContainer { environment, tokens: HashMap::new(), missing_program: OnceLock::new() };
+    Ok((running, (pod.uid.clone(), container.into(), started)))
 }
 
 /// Starts a command.
@@ -157,20 +177,30 @@ pub(super) fn exec(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, re
     let options = ExecOptions::parse(query(request.http.uri()))?;
     let (mut running, key) = find(shared, request).map_err(not_found)?;
     let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;
+    let pod = running.pod();
+    let rule = shared.core.lock().agents.runtime.simulation.exec_rule(&pod, &key.1, &options.command).cloned();
     let shared = shared.clone();
     let all = files.clone();
     tokio::spawn(async move {
         let Some(client) = ExecClient::open(upgrade, &options).await else { return };
-        running.1 = all.tokens.get(&shared, &key.0, &running.0).await;
+        if let Some(rule) = rule {
+            client.streams.output.write(rule.stdout.as_bytes()).await;
+            client.streams.errors.write(rule.stderr.as_bytes()).await;
+            return client.end(exit_status(rule.exit_code.into())).await;
+        }
+
+        running.tokens = all.tokens.get(&shared, &key.0, &running.environment).await;
+        let running = Arc::new(running);
         let files = all.get(&shared, key, &running.hostname());
-        let mut program = Session::new(Arc::new(running), files, client.interrupts.clone());
+        let mut program = Session::new(running.clone(), files, client.interrupts.clone());
         let Some(name) = options.command.first().filter(|name| program.has_program(name)) else {
             let name = options.command.first().map_or("", String::as_str);
             let message = format!(
                 "error executing command in container: failed to exec in container: failed to start exec: OCI runtime \
                  exec failed: exec failed: unable to start container process: exec: {name:?}: executable file not \
-                 found in $PATH"
+                 found in $PATH (the pod is simulated; a rule under simulation.exec can answer this command)"
             );
+            pod.report_program(&shared.client, name).await;
             return client.end(internal_error(&message)).await;
         };
         tracing::debug!(name, "a command starts");
@@ -179,6 +209,9 @@ pub(super) fn exec(shared: &Arc<SimulatorState>, files: &Arc<ContainerFiles>, re
             () = client.interrupts.outside_shells() => INTERRUPTED,
             () = client.session.closed() => return,
         };
+        if let Some(name) = running.missing_program.get() {
+            pod.report_program(&shared.client, name).await;
+        }
         client.end(exit_status(code)).await;
     });
     Ok(response)

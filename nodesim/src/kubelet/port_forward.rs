@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
-use http_body_util::Full;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -22,6 +22,7 @@ use super::streams::Upgrade;
 use crate::driver::shared::SimulatorState;
 use crate::node::Mode;
 use crate::pod::Phase;
+use crate::simulation::answers::{CalledPod, HttpRule};
 
 /// The protocol inside of SPDY.
 const PROTOCOLS: &[&str] = &["portforward.k8s.io"];
@@ -31,11 +32,10 @@ const BUFFER: usize = 16 << 10;
 const MAX_PENDING: usize = 64;
 
 /// The servers of a pod.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone)]
 struct Server {
-    pod: Arc<str>,
-    uid: Arc<str>,
-    images: Arc<[Box<str>]>,
+    shared: Arc<SimulatorState>,
+    pod: CalledPod,
     /// Declared ports of the containers.
     ports: Arc<[u16]>,
 }
@@ -50,27 +50,49 @@ impl Server {
 
     /// Whether a container listens on a port. Without any declared port all of them are open.
     fn listens(&self, port: u16) -> bool {
-        self.ports.is_empty() || self.ports.contains(&port)
+        self.ports.is_empty()
+            || self.ports.contains(&port)
+            || self.shared.core.lock().agents.runtime.simulation.opens_port(&self.pod, port)
     }
 
-    fn answer(&self, request: &Request<Incoming>) -> Response<Full<Bytes>> {
-        let is_nginx = self.images.iter().any(|image| image.contains("nginx"));
-        let query = request.uri().query().unwrap_or("");
-        let message = query.split('&').find_map(|pair| pair.strip_prefix("msg="));
-        let (status, kind, text) = match request.uri().path() {
-            "/" if is_nginx => (StatusCode::OK, "text/html", "<h1>Welcome to nginx!</h1>\n".to_string()),
-            "/" | "/hostname" => (StatusCode::OK, "text/plain", self.pod.to_string()),
-            "/healthz" | "/readyz" | "/livez" => (StatusCode::OK, "text/plain", "ok".to_string()),
-            "/echo" => {
-                let message = message.unwrap_or("").replace('+', " ");
-                (StatusCode::OK, "text/plain", percent_decode_str(&message).decode_utf8_lossy().into_owned())
-            }
-            _ => (StatusCode::NOT_FOUND, "text/plain", "404 page not found\n".to_string()),
-        };
+    async fn answer(&self, port: u16, request: Request<Incoming>) -> Response<Full<Bytes>> {
+        let (request, mut body) = request.into_parts();
+        // A client that still sends would take an early response for a broken connection.
+        while let Some(Ok(_)) = body.frame().await {}
+
+        let known = self.scripted(port, &request.method, &request.uri).or_else(|| self.built_in(&request.uri));
+        if known.is_none() {
+            self.pod.report_request(&self.shared.client, &request.method, request.uri.path()).await;
+        }
+        let not_found = || (StatusCode::NOT_FOUND, HeaderValue::from_static("text/plain"), "404 page not found\n".into());
+        let (status, kind, text) = known.unwrap_or_else(not_found);
+
         let mut response = Response::new(Full::new(text.into()));
         *response.status_mut() = status;
-        response.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static(kind));
+        response.headers_mut().insert(http::header::CONTENT_TYPE, kind);
         response
+    }
+
+    fn scripted(&self, port: u16, method: &Method, uri: &Uri) -> Option<(StatusCode, HeaderValue, String)> {
+        let core = self.shared.core.lock();
+        core.agents.runtime.simulation.http_rule(&self.pod, port, method, uri).map(HttpRule::response)
+    }
+
+    fn built_in(&self, uri: &Uri) -> Option<(StatusCode, HeaderValue, String)> {
+        let is_nginx = self.pod.images.iter().any(|image| image.contains("nginx"));
+        let query = uri.query().unwrap_or("");
+        let message = query.split('&').find_map(|pair| pair.strip_prefix("msg="));
+        let (kind, text) = match uri.path() {
+            "/" if is_nginx => ("text/html", "<h1>Welcome to nginx!</h1>\n".to_string()),
+            "/" | "/hostname" => ("text/plain", self.pod.name.to_string()),
+            "/healthz" | "/readyz" | "/livez" => ("text/plain", "ok".to_string()),
+            "/echo" => {
+                let message = message.unwrap_or("").replace('+', " ");
+                ("text/plain", percent_decode_str(&message).decode_utf8_lossy().into_owned())
+            }
+            _ => return None,
+        };
+        Some((StatusCode::OK, HeaderValue::from_static(kind), text))
     }
 }
 
@@ -88,7 +110,9 @@ pub(super) fn port_forward(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, r
             return Err((StatusCode::INTERNAL_SERVER_ERROR, message));
         }
         let images = pod.plan.containers.iter().map(|plan| plan.image.clone());
-        Server { pod: name.into(), uid: pod.uid.clone(), images: images.collect(), ..Server::default() }
+        let pod =
+            CalledPod { namespace: namespace.into(), name: name.into(), uid: pod.uid.clone(), images: images.collect() };
+        Server { shared: shared.clone(), pod, ports: Arc::default() }
     };
     let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;
     let routes = routes.clone();
@@ -97,7 +121,7 @@ pub(super) fn port_forward(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, r
     tokio::spawn(async move {
         let Some((session, mut incoming)) = upgrade.session().await else { return };
         // If the object cannot be read, all ports are open.
-        let pod = client.get::<Pod>(&Gvr::PODS, &namespace, &server.pod).await.unwrap_or_default();
+        let pod = client.get::<Pod>(&Gvr::PODS, &namespace, &server.pod.name).await.unwrap_or_default();
         let server = server.with_ports(&pod);
         let mut pending: HashMap<String, Stream> = HashMap::new();
         // Each connection has a stream for errors and one for data with the same request ID.
@@ -110,7 +134,7 @@ pub(super) fn port_forward(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, r
                 continue;
             };
             let (data, error) = if stream.header("streamtype") == "data" { (stream, other) } else { (other, stream) };
-            match routes.get(&server.uid) {
+            match routes.get(&server.pod.uid) {
                 Some(route) => tokio::spawn(route.forward(data, error)),
                 None => tokio::spawn(forward(server.clone(), data, error)),
             };
@@ -126,7 +150,7 @@ async fn forward(server: Server, data: Stream, error: Stream) {
         let message = format!(
             "error forwarding port {port} to pod {}: failed to connect to localhost:{port} inside namespace: connection \
              refused",
-            server.pod
+            server.pod.name
         );
         let _ = error.writer.write(message.into()).await;
         error.writer.finish().await;
@@ -136,7 +160,8 @@ async fn forward(server: Server, data: Stream, error: Stream) {
     let (near, far) = tokio::io::duplex(BUFFER);
     let Stream { mut reader, writer, .. } = data;
     let (mut input, mut output) = tokio::io::split(far);
-    let service = service_fn(|request| std::future::ready(Ok::<_, Infallible>(server.answer(&request))));
+    let server = &server;
+    let service = service_fn(move |request| async move { Ok::<_, Infallible>(server.answer(port, request).await) });
     let serve = async {
         let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(near), service).await;
     };

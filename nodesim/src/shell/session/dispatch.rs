@@ -79,6 +79,7 @@ impl Session {
                     let text = String::from_utf8_lossy(&content).into_owned();
                     return Box::pin(self.nested(&text, argv.to_vec(), streams)).await;
                 }
+                self.container.note_missing_program(name);
                 streams.fail(NOT_FOUND, format!("sh: {}: not found", argv[0])).await
             }
         }

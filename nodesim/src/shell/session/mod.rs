@@ -39,6 +39,8 @@ pub(crate) trait SessionContainer: Send + Sync {
     fn mounted_file(&self, path: &str) -> Option<Vec<u8>>;
     /// Names in a directory of a mounted volume.
     fn mounted_directory(&self, path: &str) -> Option<Vec<String>>;
+    /// Called when a command names a program that the shell lacks.
+    fn note_missing_program(&self, _name: &str) {}
 }
 
 /// What to do after a command.

@@ -64,7 +64,8 @@ impl Server {
         if known.is_none() {
             self.pod.report_request(&self.shared.client, &request.method, request.uri.path()).await;
         }
-        let not_found = || (StatusCode::NOT_FOUND, HeaderValue::from_static("text/plain"), "404 page not found\n".into());
+        let not_found =
+            || (StatusCode::NOT_FOUND, HeaderValue::from_static("text/plain"), "404 page not found\n".into());
         let (status, kind, text) = known.unwrap_or_else(not_found);
 
         let mut response = Response::new(Full::new(text.into()));
@@ -110,8 +111,12 @@ pub(super) fn port_forward(shared: &Arc<SimulatorState>, routes: &Arc<Routes>, r
             return Err((StatusCode::INTERNAL_SERVER_ERROR, message));
         }
         let images = pod.plan.containers.iter().map(|plan| plan.image.clone());
-        let pod =
-            CalledPod { namespace: namespace.into(), name: name.into(), uid: pod.uid.clone(), images: images.collect() };
+        let pod = CalledPod {
+            namespace: namespace.into(),
+            name: name.into(),
+            uid: pod.uid.clone(),
+            images: images.collect(),
+        };
         Server { shared: shared.clone(), pod, ports: Arc::default() }
     };
     let (response, upgrade) = Upgrade::accept(request.http, PROTOCOLS)?;

@@ -45,8 +45,8 @@ struct AnyStatus {
 /// A client for objects that a scenario names as `KIND/NAME`.
 pub(crate) struct ObjectClient {
     client: Client,
-    /// One entry for each kind in the scenario.
-    resources: Mutex<HashMap<String, Gvr>>,
+    /// One entry for each kind and version in the scenario.
+    resources: Mutex<HashMap<(String, Option<String>), Gvr>>,
 }
 
 impl ObjectClient {
@@ -55,38 +55,39 @@ impl ObjectClient {
     }
 
     pub async fn patch(&self, namespace: &str, patch: &Patch) -> Result<()> {
-        let Patch { object, subresource, kind, body } = patch;
-        let gvr = self.resource(&object.kind).await?;
+        let Patch { object, version, subresource, kind, body } = patch;
+        let gvr = self.resource(&object.kind, version.as_deref()).await?;
         self.client.patch::<IgnoredAny>(&gvr, namespace, &object.name, subresource, *kind, body).await?;
         Ok(())
     }
 
     pub async fn delete(&self, namespace: &str, delete: &Delete) -> Result<()> {
-        let gvr = self.resource(&delete.object.kind).await?;
+        let gvr = self.resource(&delete.object.kind, None).await?;
         let options = json!({"propagationPolicy": delete.cascade});
         Ok(self.client.delete(&gvr, namespace, &delete.object.name, &options).await?)
     }
 
     /// Reads the object once. The error says what is still missing.
     pub async fn check(&self, namespace: &str, wait: &Wait) -> Result<()> {
-        let gvr = self.resource(&wait.object.kind).await?;
+        let gvr = self.resource(&wait.object.kind, None).await?;
         match self.client.get(&gvr, namespace, &wait.object.name).await {
             Err(error) if error.is_not_found() && wait.absent => Ok(()),
             object => check_object(wait, &object?),
         }
     }
 
-    async fn resource(&self, kind: &str) -> Result<Gvr> {
-        if let Some(gvr) = self.resources.lock().get(kind) {
+    async fn resource(&self, kind: &str, version: Option<&str>) -> Result<Gvr> {
+        let key = (kind.to_owned(), version.map(String::from));
+        if let Some(gvr) = self.resources.lock().get(&key) {
             return Ok(*gvr);
         }
-        let gvr = self.discover(kind).await?;
-        self.resources.lock().insert(kind.into(), gvr);
+        let gvr = self.discover(kind, version).await?;
+        self.resources.lock().insert(key, gvr);
         Ok(gvr)
     }
 
     /// Finds a kind, plural or short name with an optional group. Discovery lists the preferred versions first.
-    async fn discover(&self, kind: &str) -> Result<Gvr> {
+    async fn discover(&self, kind: &str, wanted_version: Option<&str>) -> Result<Gvr> {
         let (wanted, wanted_group) = kind.split_once('.').unwrap_or((kind, ""));
         let is_wanted = |resource: &&Resource| {
             let mut names = resource.short_names().iter().chain([resource.name(), resource.kind()]);
@@ -97,6 +98,7 @@ impl ObjectClient {
         let listed = groups.groups().iter().flat_map(|group| group.versions());
         versions.extend(listed.filter_map(|version| version.group_version().split_once('/')));
         versions.retain(|(group, _)| wanted_group.is_empty() || *group == wanted_group);
+        versions.retain(|(_, version)| wanted_version.is_none_or(|wanted| wanted == *version));
 
         for (group, version) in versions {
             let path = if group.is_empty() { "/api/v1".into() } else { format!("/apis/{group}/{version}") };
@@ -108,7 +110,7 @@ impl ObjectClient {
                 return Ok(Gvr { group, version, resource, kind, namespaced: found.namespaced() });
             }
         }
-        Err(UnknownKind(kind.into()).into())
+        Err(UnknownKind(wanted_version.map_or(kind.into(), |version| format!("{kind} {version}"))).into())
     }
 }
 

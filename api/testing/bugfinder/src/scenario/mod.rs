@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use serde_json::Value;
 
 pub(crate) use self::actions::{ObjectClient, UnknownKind};
 pub use self::step::Manifests;
-pub(crate) use self::step::{Action, Step};
+pub(crate) use self::step::{Action, Cascade, Step};
 use crate::oracle::Ignore;
 
 /// The content of a scenario file.
@@ -29,9 +30,26 @@ pub struct Scenario {
     /// The cluster's own controllers, as in `--controllers`.
     pub controllers: Option<Vec<String>>,
     pub operator: OperatorSettings,
+    /// The settings of the simulated nodes, or null. The program validates them.
+    pub simulation: Value,
+    /// Each is checked on its own. If there are some, this scenario has only their common steps.
+    pub cases: Vec<Case>,
+    /// Earlier steps get no faults, because the first case covers them.
+    pub(crate) first_step_with_faults: usize,
     pub(crate) setup: Vec<Step>,
     pub(crate) steps: Vec<Step>,
     pub(crate) ignore: Vec<Ignore>,
+}
+
+/// One continuation of the common steps.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Case {
+    pub name: String,
+    /// The common steps, followed by those of the case.
+    pub scenario: Scenario,
+    /// A file without cases that has these steps.
+    pub text: String,
 }
 
 /// How the operator's command is started.

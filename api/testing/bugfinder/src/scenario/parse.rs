@@ -14,14 +14,27 @@ use serde::Deserialize;
 use serde_json::{Map, Value, from_value, json};
 
 use super::step::{Action, Manifests, ObjectName, Patch, Step, Wait};
-use super::{OperatorSettings, Scenario};
+use super::{Case, OperatorSettings, Scenario};
 
-const KEYS: [&str; 8] =
-    ["nodes", "kubernetesVersion", "namespace", "controllers", "operator", "setup", "steps", "ignore"];
+const KEYS: [&str; 10] = [
+    "nodes",
+    "kubernetesVersion",
+    "namespace",
+    "controllers",
+    "operator",
+    "simulation",
+    "setup",
+    "steps",
+    "cases",
+    "ignore",
+];
 const DEFAULT_NODES: u32 = 3;
 /// Each run registers its nodes again.
 const MAX_NODES: u32 = 1_000;
+/// Each case has a copy of the common steps.
+const MAX_CASES: usize = 100;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+const UNSETTLED_END: &str = "the final state is always compared; remove `settle: false`";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a map with apply, patch, delete, wait or run")]
@@ -41,11 +54,19 @@ struct StepFields {
 #[serde(deny_unknown_fields, expecting = "a map with object, and merge, json or strategic")]
 struct PatchFields {
     object: ObjectName,
+    version: Option<String>,
     #[serde(default)]
     subresource: String,
     merge: Option<Value>,
     json: Option<Value>,
     strategic: Option<Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a map with name and steps")]
+struct CaseFields {
+    name: String,
+    steps: Vec<Value>,
 }
 
 /// The keys of a file, and the tree that has their lines.
@@ -61,25 +82,62 @@ impl Scenario {
     /// The first mistake, with its line.
     pub fn parse(text: &str, folder: &Path) -> Result<Scenario> {
         let mut document = Document::parse(text)?;
+        let mut common = document.fields.clone();
+        common.remove("cases");
         let namespace = document.take("namespace", |value| Ok(from_value::<String>(value)?))?;
         let namespace = namespace.unwrap_or("default".into());
         let setup = document.take_list("setup", |value| step(value, folder, &namespace))?;
         let steps = document.take_list("steps", |value| step(value, folder, &namespace))?;
+        let cases = document.take_list("cases", |value| case(value, folder, &namespace))?;
 
-        let last = steps.last().context("`steps` needs at least one step, such as `- apply: sample.yaml`")?;
-        let place = document.place("steps", Some(steps.len() - 1));
-        ensure!(last.settles, "{place}: the final state is always compared; remove `settle: false`");
-        Ok(Scenario {
+        if cases.is_empty() {
+            let last = steps.last().context("`steps` needs at least one step, such as `- apply: sample.yaml`")?;
+            let place = document.place("steps", Some(steps.len() - 1));
+            ensure!(last.settles, "{place}: {UNSETTLED_END}");
+        }
+        ensure!(cases.len() <= MAX_CASES, "{}: at most {MAX_CASES} are allowed", document.place("cases", None));
+        for (index, (fields, _)) in cases.iter().enumerate() {
+            let is_repeated = cases[..index].iter().any(|(earlier, _)| earlier.name == fields.name);
+            ensure!(!is_repeated, "{}: an earlier case has this name", document.place("cases", Some(index)));
+        }
+
+        let mut scenario = Scenario {
             folder: folder.into(),
             nodes: document.take("nodes", nodes)?.unwrap_or(DEFAULT_NODES),
             kubernetes_version: document.take("kubernetesVersion", version)?,
             controllers: document.take("controllers", |value| Ok(from_value(value)?))?,
             operator: document.take("operator", operator)?.unwrap_or_default(),
             ignore: document.take_list("ignore", |value| Ok(from_value(value)?))?,
+            simulation: document.take("simulation", Ok)?.unwrap_or_default(),
+            cases: Vec::new(),
+            first_step_with_faults: 0,
             namespace,
             setup,
             steps,
-        })
+        };
+        let continued = |(index, (fields, steps))| scenario.continued(index, &common, fields, steps);
+        scenario.cases = cases.into_iter().enumerate().map(continued).collect::<Result<_>>()?;
+        Ok(scenario)
+    }
+
+    /// The case with this index. `common` has the keys of the file without its cases.
+    fn continued(
+        &self,
+        index: usize,
+        common: &Map<String, Value>,
+        fields: CaseFields,
+        steps: Vec<Step>,
+    ) -> Result<Case> {
+        let mut scenario = self.clone();
+        scenario.first_step_with_faults = if index == 0 { 0 } else { self.steps.len() + 1 };
+        scenario.steps.extend(steps);
+
+        let mut all = common.get("steps").and_then(Value::as_array).cloned().unwrap_or_default();
+        all.extend(fields.steps);
+        let mut document = common.clone();
+        document.insert("steps".into(), all.into());
+        let text = String::from_utf8(yaml::from_json(&document.into())?)?;
+        Ok(Case { name: fields.name, scenario, text })
     }
 }
 
@@ -157,6 +215,17 @@ fn operator(mut value: Value) -> Result<OperatorSettings> {
     Ok(settings)
 }
 
+fn case(value: Value, folder: &Path, namespace: &str) -> Result<(CaseFields, Vec<Step>)> {
+    refuse_empty(&value)?;
+    let fields: CaseFields = from_value(value)?;
+    let read = |(number, value): (usize, &Value)| {
+        step(value.clone(), folder, namespace).with_context(|| format!("step {number} of the case"))
+    };
+    let steps: Vec<Step> = (1..).zip(&fields.steps).map(read).collect::<Result<_>>()?;
+    ensure!(steps.last().context("a case needs at least one step")?.settles, UNSETTLED_END);
+    Ok((fields, steps))
+}
+
 fn step(mut value: Value, folder: &Path, namespace: &str) -> Result<Step> {
     refuse_empty(&value)?;
     value.get_mut("timeout").into_iter().for_each(quote_scalar);
@@ -204,7 +273,9 @@ fn patch(fields: PatchFields) -> Result<Patch> {
         (None, None, Some(body)) => (PatchKind::Strategic, body),
         _ => bail!("a patch needs exactly one of merge, json and strategic"),
     };
-    Ok(Patch { object: fields.object, subresource: fields.subresource, kind, body })
+    let is_version = |text: &String| !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric());
+    ensure!(fields.version.iter().all(is_version), "version must be one such as v1beta1, without the group");
+    Ok(Patch { object: fields.object, version: fields.version, subresource: fields.subresource, kind, body })
 }
 
 fn wait(value: Value) -> Result<Wait> {

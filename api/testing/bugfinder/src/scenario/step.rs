@@ -40,6 +40,8 @@ pub enum Manifests {
 #[derive(Clone, Debug)]
 pub(crate) struct Patch {
     pub object: ObjectName,
+    /// That of the API group; the preferred one by default.
+    pub version: Option<String>,
     pub subresource: String,
     pub kind: PatchKind,
     pub body: Value,

@@ -36,6 +36,18 @@ fn states_are_compared_after_steps_that_settle_and_precede_no_wait() {
 }
 
 #[test]
+fn each_case_continues_the_common_steps_and_only_the_first_has_faults_in_them() {
+    let text = "nodes: 1\nsteps: [run: a]\ncases: [{name: x, steps: [run: b]}, {name: y, steps: [run: c, run: d]}]";
+    let cases = parse(text).unwrap().cases;
+    let steps = |scenario: &Scenario| Vec::from_iter(scenario.steps.iter().map(ToString::to_string));
+    assert_eq!(steps(&cases[1].scenario), ["run a", "run c", "run d"]);
+    assert_eq!([0, 1].map(|at| cases[at].scenario.first_step_with_faults), [0, 2]);
+
+    let flat = parse(&cases[1].text).unwrap();
+    assert_eq!((steps(&flat), flat.nodes, flat.cases.len()), (steps(&cases[1].scenario), 1, 0));
+}
+
+#[test]
 fn separators_and_variables_without_quotes_are_accepted() {
     let scenario = parse("---\nsteps: [run: a]\noperator: {env: {A: false, B: 1}}\n---\n# end\n").unwrap();
     assert_eq!(Vec::from_iter(scenario.operator.env.values()), ["false", "1"]);
@@ -55,12 +67,17 @@ fn a_mistake_is_named_with_its_line() {
         ("- {run: a, delete: a/b}", "exactly one of apply"),
         ("- delete: web", "must be KIND/NAME"),
         ("- patch: {object: a/b}", "exactly one of merge"),
+        ("- patch: {object: a/b, version: apps/v1, json: []}", "without the group"),
         ("- wait: {object: a/b, absent: true, condition: Ready}", "`absent` excludes"),
         ("- {run: a, timeout: 0s}", "greater than zero"),
         ("- {run: a, settle: false}", "line 3: steps: the final state"),
         ("- {run: a, timeout: 30}", "missing unit"),
         ("- run: ''", "`run` is empty"),
         ("- wait: {object: a/b, condition: }", "`condition` is empty"),
+        ("cases:\n- {name: a, steps: []}", "line 4: cases: a case needs at least one step"),
+        ("cases:\n- {name: a, steps: [run: a, delete: b]}", "line 4: cases: step 2 of the case: delete"),
+        ("cases:\n- {name: a, steps: [run: a]}\n- {name: a, steps: [run: b]}", "line 5: cases: an earlier case"),
+        ("cases: [{name: a, steps: [{run: a, settle: false}]}]", "the final state"),
         ("steps: []", "already set"),
         ("---\nkind: Pod", "one YAML document"),
     ] {

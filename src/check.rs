@@ -23,16 +23,25 @@ const PATIENCE: &str = "12s";
 
 #[derive(Args)]
 pub struct CheckOptions {
-    /// The operator's program with its arguments. It finds the cluster through $KUBECONFIG.
+    /// The operator's program and arguments. It finds the cluster through $KUBECONFIG [default: build the project].
     #[arg(long, value_name = "COMMAND")]
-    operator: String,
-    /// YAML file with the setup of the cluster, and the steps of each run.
+    operator: Option<String>,
+    /// YAML file with the setup of the cluster, and the steps of each run [default: derive it from config/].
     #[arg(long, value_name = "FILE")]
-    scenario: PathBuf,
+    scenario: Option<PathBuf>,
+    /// Take the steps from the writes of the test after `--`.
+    #[arg(long, requires = "test", conflicts_with_all = ["case", "replay"])]
+    record: bool,
+    /// Write the derived or recorded scenario into a new file, and check nothing.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["case", "replay", "junit", "html", "log_dir"])]
+    save: Option<PathBuf>,
+    /// Check only these cases of the scenario.
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    case: Vec<String>,
     /// Kinds of faults [default: all].
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = fault_kind())]
     faults: Vec<FaultKind>,
-    /// Number of runs with faults. Those beyond the default combine several [default: each fault at each write].
+    /// Runs with faults in each case. Those beyond the default combine several [default: each fault at each write].
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000))]
     runs: Option<u32>,
     /// Chooses the combinations.
@@ -62,6 +71,9 @@ pub struct CheckOptions {
     /// Idle time for which a difference must last. It should exceed the operator's longest requeue.
     #[arg(long, default_value = PATIENCE, value_name = "DURATION", value_parser = interval::parse_positive)]
     patience: Duration,
+    /// Idle time for which a new difference must last once [default: 65s, or 3 times a --patience below 12s].
+    #[arg(long, value_name = "DURATION", value_parser = interval::parse_positive)]
+    long_wait: Option<Duration>,
     /// Write a JUnit report.
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
@@ -74,6 +86,9 @@ pub struct CheckOptions {
     /// How to print the report.
     #[arg(short, long, value_enum, default_value_t, value_name = "FORMAT")]
     output: OutputFormat,
+    /// The test of --record. It finds the cluster through $KUBECONFIG.
+    #[arg(last = true, requires = "record", value_name = "TEST")]
+    test: Vec<String>,
 }
 
 fn fault_kind() -> impl TypedValueParser<Value = FaultKind> {
@@ -88,8 +103,12 @@ pub fn main(options: &CheckOptions, log: &str) -> ExitCode {
         let _ = writeln!(std::io::stdout(), "{}", text.trim_end());
     };
     check::main(&check::CheckOptions {
-        operator: &options.operator,
-        scenario: &options.scenario,
+        operator: options.operator.as_deref(),
+        scenario: options.scenario.as_deref(),
+        record: if options.record { &options.test } else { &[] },
+        save: options.save.as_deref(),
+        cases: &options.case,
+        command_line: &|scenario| options.command_line(scenario),
         search: options.search_options(),
         host_network: options.host_network,
         junit: options.junit.as_deref(),
@@ -123,19 +142,17 @@ impl CheckOptions {
         options.quiet_period = self.quiet_period;
         options.patience = self.patience;
         options.replay.clone_from(&self.replay);
-        options.command = self.command_line();
+        options.long_wait = self.long_wait;
         options
     }
 
     /// This command with the flags on which a finding can depend.
-    fn command_line(&self) -> String {
+    fn command_line(&self, scenario: Option<&Path>) -> String {
         let program = PathBuf::from(std::env::args_os().next().unwrap_or("kelson".into()));
-        let mut line = format!(
-            "{} check --operator {} --scenario {}",
-            quote_path(&program),
-            quote(&self.operator),
-            quote_path(&self.scenario)
-        );
+        let mut line = format!("{} check", quote_path(&program));
+        line.extend(self.operator.iter().map(|operator| format!(" --operator {}", quote(operator))));
+        line.extend(scenario.map(|file| format!(" --scenario {}", quote_path(file))));
+        line.extend(self.long_wait.map(|time| format!(" --long-wait {}", GoDuration::from(time))));
         let flags = [
             ("jobs", self.jobs.unwrap_or(0).to_string(), "0"),
             ("clean-runs", self.clean_runs.to_string(), CLEAN_RUNS),

@@ -1,5 +1,7 @@
 //! `kelson check` with an operator of a few lines of shell.
 
+mod project;
+
 use std::fs;
 use std::process::Command;
 

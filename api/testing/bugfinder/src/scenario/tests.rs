@@ -37,7 +37,7 @@ fn states_are_compared_after_steps_that_settle_and_precede_no_wait() {
 
 #[test]
 fn each_case_continues_the_common_steps_and_only_the_first_has_faults_in_them() {
-    let text = "nodes: 1\nsteps: [run: a]\ncases: [{name: x, steps: [run: b]}, {name: y, steps: [run: c, run: d]}]";
+    let text = "nodes: 1\nsteps: [run: a]\ncases: [{name: p, steps: [run: b]}, {name: q, steps: [run: c, run: d]}]";
     let cases = parse(text).unwrap().cases;
     let steps = |scenario: &Scenario| Vec::from_iter(scenario.steps.iter().map(ToString::to_string));
     assert_eq!(steps(&cases[1].scenario), ["run a", "run c", "run d"]);

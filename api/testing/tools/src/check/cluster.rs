@@ -24,11 +24,13 @@ use kelson_programs::{components, standalone};
 use kelson_raft::{Config, Data, Node};
 use kelson_wire::kube::{Client, Transport};
 use kelson_wire::store::Store;
+use serde_json::Value;
 use tokio::net::TcpListener;
 use tokio::process::Command;
 
 use super::processes::{self, Output, ProcessGroup};
-use super::state;
+use super::record::WriteRecorder;
+use super::{add_ons, hints, http_proxy, kustomize, state};
 
 /// The users of the steps and of an operator without a pod. Both have all rights.
 pub(super) const ADMIN: &str = "kelson-scenario";
@@ -42,6 +44,7 @@ const OUTPUT_LINES: usize = 10;
 pub(super) struct Cluster {
     /// The folder of the run.
     pub folder: PathBuf,
+    pub recorder: Arc<WriteRecorder>,
     scenario_folder: PathBuf,
     store: Arc<dyn Store>,
     injector: Injector,
@@ -75,8 +78,8 @@ impl Cluster {
             ..components::gateway_config(&certificates, address)?
         };
         let injector = Injector::new();
-        let gateway =
-            Gateway::start_with(store.clone(), config, Some(injector.interceptor())).await.context("API server")?;
+        let recorder = Arc::new(WriteRecorder::new(injector.interceptor()));
+        let gateway = Gateway::start_with(store.clone(), config, Some(recorder.clone())).await.context("API server")?;
         let tls = certificates.server_tls(address.ip())?;
         tasks.start("API server", gateway.clone().serve(listener, tls, tasks.token()));
 
@@ -86,6 +89,7 @@ impl Cluster {
             scenario_folder: scenario.folder.clone(),
             admin: Client::new(transport.clone(), "kelson-check"),
             command: Cell::new(None),
+            recorder,
             store,
             injector,
             gates,
@@ -93,6 +97,8 @@ impl Cluster {
             certificates,
             transport,
         };
+        cluster.recorder.read_with(cluster.admin.clone());
+        tasks.start("hints", hints::collect(cluster.admin.clone(), folder.with_file_name(hints::FILE)));
         cluster.start_controllers(scenario, tasks)?;
         cluster.start_nodes(scenario.nodes, version, tasks).await?;
         Ok(cluster)
@@ -140,6 +146,25 @@ impl Cluster {
         Ok(())
     }
 
+    /// Returns the variables for the operator. Without rules for HTTP there is no proxy, and there are none.
+    pub async fn start_http_proxy(&self, scenario: &Scenario, tasks: &mut Tasks) -> Result<Vec<(String, String)>> {
+        if scenario.simulation.get("http").is_none_or(Value::is_null) {
+            return Ok(Vec::new());
+        }
+        let socket = TcpListener::bind(ANY_PORT).await.context("cannot listen on the loopback device")?;
+        let namespace = scenario.operator.namespace.as_ref().unwrap_or(&scenario.namespace);
+        http_proxy::start(socket, self.transport.clone(), namespace, tasks)
+    }
+
+    async fn read_manifests(&self, path: &Path) -> Result<Vec<Manifest>> {
+        if !kustomize::has_kustomization(path) {
+            return manifest::read(path);
+        }
+        let mut manifests = kustomize::build(path, &self.folder).await?;
+        add_ons::replace(&mut manifests, &self.admin).await?;
+        Ok(manifests)
+    }
+
     /// The first call for a user makes its certificate.
     pub fn write_kubeconfig(&self, user: &str, namespace: &str) -> Result<PathBuf> {
         let mut config: kubeconfig::Config = yaml::decode(self.certificates.superuser(user)?.as_bytes())?;
@@ -177,14 +202,18 @@ impl Fork for Cluster {
         let mut manifests = Vec::new();
         for source in sources {
             match source {
-                Manifests::Path(path) => manifests.extend(read_manifests(path)?),
+                Manifests::Path(path) => manifests.extend(self.read_manifests(path).await?),
                 Manifests::Inline(object) => {
                     manifests.push(Manifest { file: "scenario".into(), object: object.clone() })
                 }
             }
         }
-        // The API server drops the namespace of a kind that has none.
         for manifest in &mut manifests {
+            // The samples of kubebuilder begin with an empty `spec:`, which only a client-side apply accepts.
+            if let Some(spec) = manifest.object.get_mut("spec").filter(|spec| spec.is_null()) {
+                *spec = Value::Object(Default::default());
+            }
+            // The API server drops the namespace of a kind that has none.
             let metadata = PartialObjectMetadata::of_mut(&mut manifest.object).metadata_mut();
             if metadata.namespace().is_empty() {
                 metadata.set_namespace(namespace);
@@ -212,14 +241,4 @@ impl Fork for Cluster {
         let lines = Vec::from_iter(text.lines());
         bail!("the command failed ({status}): {}", lines[lines.len().saturating_sub(OUTPUT_LINES)..].join("\n"))
     }
-}
-
-fn read_manifests(path: &Path) -> Result<Vec<Manifest>> {
-    let has_kustomization = path.join("kustomization.yaml").exists();
-    ensure!(
-        !has_kustomization,
-        "{} has a kustomization; name its files, or use `run: kubectl apply -k FOLDER`",
-        path.display()
-    );
-    manifest::read(path)
 }

@@ -1,5 +1,6 @@
 //! The temporary folder of a check, which is removed even after SIGKILL.
 
+use std::cell::Cell;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
@@ -14,6 +15,7 @@ const CLEANER: &str = r#"trap '' HUP INT TERM; while read -r _; do :; done; exec
 pub(super) struct CheckFolder {
     path: PathBuf,
     cleaner: Child,
+    runs: Cell<usize>,
 }
 
 impl CheckFolder {
@@ -25,11 +27,16 @@ impl CheckFolder {
         command.args(["-c", CLEANER]).arg(folder.path()).stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
 
         let cleaner = command.spawn().context("cannot start sh")?;
-        Ok(CheckFolder { path: folder.keep(), cleaner })
+        Ok(CheckFolder { path: folder.keep(), cleaner, runs: Cell::new(0) })
     }
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// A path for the folder of the next run.
+    pub fn next_run(&self) -> PathBuf {
+        self.path.join(self.runs.replace(self.runs.get() + 1).to_string())
     }
 
     /// The folder stays while a process has this descriptor.

@@ -1,30 +1,36 @@
 //! `kelson check`: finds bugs of an operator with faults and crashes. Each run is a process with a cluster of its own.
 
+mod add_ons;
+mod cases;
 mod cluster;
+mod derive;
+mod draft;
+mod errand;
 mod folder;
+mod hints;
+mod http_proxy;
+mod kustomize;
 mod network;
 mod operator;
 mod pod;
+mod preparation;
 mod processes;
+mod project;
+mod record;
 mod runner;
 mod state;
 pub mod worker;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, ensure};
-use kelson_bugfinder::check::{SearchOptions, search};
+use kelson_bugfinder::check::SearchOptions;
 use kelson_bugfinder::report::{Report, Run};
-use kelson_bugfinder::scenario::Scenario;
-use kelson_common::shell_words::{self, Operators};
-use kelson_controllers::ControllerName;
-use kelson_process::{log_filter, progress, runtime, shutdown};
+use kelson_process::{log_filter, runtime, shutdown};
 
 use self::folder::CheckFolder;
-use self::runner::ProcessRunner;
-use self::worker::Job;
-use crate::run::Workload;
 
 /// Exit codes.
 const FOUND: u8 = 1;
@@ -37,9 +43,18 @@ const MAX_DEFAULT_JOBS: usize = 16;
 
 /// What is checked, and where the results go.
 pub struct CheckOptions<'a> {
-    /// The operator's command line.
-    pub operator: &'a str,
-    pub scenario: &'a Path,
+    /// The operator's command line. Without one, the project in the current folder is built.
+    pub operator: Option<&'a str>,
+    /// Without one, the scenario is derived from that project.
+    pub scenario: Option<&'a Path>,
+    /// The program and arguments of a test whose writes become the steps, or nothing.
+    pub record: &'a [String],
+    /// Where a derived or recorded scenario is written. Nothing is checked then.
+    pub save: Option<&'a Path>,
+    /// The names of the cases to check; all if it is empty.
+    pub cases: &'a [String],
+    /// The command that repeats this check with a scenario file, or with a derived scenario.
+    pub command_line: &'a dyn Fn(Option<&Path>) -> String,
     /// With 0 `jobs`, their number depends on the machine.
     pub search: SearchOptions,
     pub host_network: bool,
@@ -62,7 +77,8 @@ pub fn main(options: &CheckOptions) -> ExitCode {
         let folder = CheckFolder::create()?;
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("starting the runtime")?;
-        runtime::run(runtime, Box::pin(check(options, &folder)))
+        let checked = runtime::run(runtime, Box::pin(check(options, &folder)));
+        checked.inspect_err(|_| unanswered(&folder).iter().for_each(|hint| eprintln!("kelson: {hint}")))
     };
     ExitCode::from(checked().unwrap_or_else(|error| {
         eprintln!("kelson: {error:#}");
@@ -72,32 +88,28 @@ pub fn main(options: &CheckOptions) -> ExitCode {
 
 async fn check(options: &CheckOptions<'_>, folder: &CheckFolder) -> Result<u8> {
     let stop = shutdown::token()?;
-    let (text, scenario) = read_scenario(options.scenario).with_context(|| options.scenario.display().to_string())?;
-    let is_isolated = !options.host_network && runner::can_isolate().await;
-    let operator = shell_words::split(options.operator, Operators::Refused)
-        .context("--operator (a script needs `sh -c '...'`)")?;
-    ensure!(!operator.is_empty(), "--operator must name a program");
-    let job = Job { scenario: text, folder: scenario.folder.clone(), operator, is_isolated, request: None };
-
     let mut search_options = options.search.clone();
     ensure!(search_options.patience >= search_options.quiet_period, "--patience must be at least --quiet-period");
+    let is_isolated = !options.host_network && runner::can_isolate().await;
     if search_options.jobs == 0 {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         search_options.jobs = if is_isolated { MAX_DEFAULT_JOBS.min(JOBS_PER_CORE * cores) } else { 1 };
     }
 
-    let runner = ProcessRunner::new(folder, job, options.log);
-    let Some(setup) = stop.run_until_cancelled(progress::during("setup", runner.set_up())).await else {
-        return Ok(INTERRUPTED);
-    };
-    setup?;
-    eprintln!("running the scenario {} times without faults", search_options.clean_runs);
-    let searched = search(&runner, &scenario, &search_options, &stop).await;
-    runner.finish();
+    let preparing = Box::pin(preparation::prepare(options, folder, is_isolated));
+    let Some(prepared) = stop.run_until_cancelled(preparing).await else { return Ok(INTERRUPTED) };
+    let prepared = prepared?;
+    if options.save.is_some() {
+        unanswered(folder).iter().for_each(|hint| eprintln!("kelson: {hint}"));
+        return Ok(0);
+    }
+    search_options.command = (options.command_line)(prepared.file.as_deref());
+    let mut report = cases::search_all(&prepared, options, search_options, folder, &stop).await?;
 
-    let mut report = searched?;
-    report.scenario = options.scenario.display().to_string();
-    report.operator = options.operator.into();
+    report.scenario = prepared.file.map_or("derived from config/".into(), |file| file.display().to_string());
+    report.operator = options.operator.unwrap_or("the project's manager").into();
+    report.not_tried.extend(prepared.omissions);
+    report.notes.extend(unanswered(folder));
     let doubt = if stop.is_cancelled() { Some("the check was interrupted") } else { doubt(&report) };
     let code = if report.failures.is_empty() { 0 } else { FOUND };
     publish(options, report, doubt)?;
@@ -107,21 +119,9 @@ async fn check(options: &CheckOptions<'_>, folder: &CheckFolder) -> Result<u8> {
     Ok(if stop.is_cancelled() { INTERRUPTED } else { NOT_CHECKED })
 }
 
-fn read_scenario(file: &Path) -> Result<(String, Scenario)> {
-    let content = std::fs::read(file).context("cannot read the scenario")?;
-    let text = kelson_common::text::decode(&content)?.into_owned();
-    let file = std::path::absolute(file)?;
-    let scenario = Scenario::parse(&text, file.parent().unwrap_or(&file))?;
-
-    for entry in scenario.controllers.iter().flatten() {
-        let is_known = entry == "*" || ControllerName::find(entry.strip_prefix('-').unwrap_or(entry)).is_some();
-        ensure!(
-            is_known,
-            "controllers: {entry:?} is unknown; use the names of kube-controller-manager's --controllers"
-        );
-    }
-    scenario.operator.pod.as_deref().map(Workload::parse).transpose().context("operator: pod")?;
-    Ok((text, scenario))
+/// Hints on the calls that simulated pods could not answer.
+fn unanswered(folder: &CheckFolder) -> BTreeSet<String> {
+    hints::read(&folder.path().join(hints::FILE))
 }
 
 fn create_folders(options: &CheckOptions) -> Result<()> {
@@ -169,7 +169,7 @@ fn doubt(report: &Report) -> Option<&'static str> {
     if !report.failures.is_empty() {
         None
     } else if report.runs.iter().any(|run| run.error.is_some()) {
-        Some("some runs could not be carried out; try fewer --jobs")
+        Some("some runs could not be carried out; see the report, or try fewer --jobs")
     } else {
         (2 * passed < report.runs.len())
             .then_some("most runs did not reach their fault or are unconfirmed; see the report")

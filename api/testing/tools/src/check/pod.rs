@@ -52,8 +52,12 @@ pub(super) async fn refuse_simulated_calls(client: &Client) -> Result<()> {
     let text = existing.data().get(SETTINGS_KEY).unwrap_or("{}");
     let mut settings: Map<String, Value> = yaml::decode(text.as_bytes()).context(SETTINGS)?;
     settings.entry("calls").or_insert("fail".into());
+    store_simulation(client, &settings.into()).await
+}
 
-    let data = json!({SETTINGS_KEY: Value::Object(settings).to_string()});
+/// Replaces the settings of the simulated nodes.
+pub(super) async fn store_simulation(client: &Client, settings: &Value) -> Result<()> {
+    let data = json!({SETTINGS_KEY: String::from_utf8(yaml::from_json(settings)?)?});
     let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": SETTINGS}, "data": data});
     let options = ApplyOptions { manager: "kelson-check", force: true };
     Ok(client.apply(&Gvr::CONFIG_MAPS.path(SETTINGS_NAMESPACE, SETTINGS, ""), options, &object).await?)

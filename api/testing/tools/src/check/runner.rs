@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use kelson_bugfinder::check::{RunOutcome, RunRequest, Runner};
 use kelson_bugfinder::report::Report;
 use kelson_process::progress::{Progress, count};
+use serde::de::DeserializeOwned;
 
+use super::errand::{self, Errand};
 use super::folder::CheckFolder;
 use super::processes::{FILES, FILES_VARIABLE, this_program};
 use super::worker::{JOB_FILE, Job, RESULT_FILE};
@@ -21,7 +23,6 @@ pub(super) struct ProcessRunner<'a> {
     folder: &'a CheckFolder,
     job: Job,
     log: &'a str,
-    started: Cell<usize>,
     shown_failures: Cell<usize>,
     progress: RefCell<Option<Progress>>,
 }
@@ -40,12 +41,19 @@ pub(super) async fn can_isolate() -> bool {
 
 impl<'a> ProcessRunner<'a> {
     pub fn new(folder: &'a CheckFolder, job: Job, log: &'a str) -> ProcessRunner<'a> {
-        ProcessRunner { folder, job, log, started: 0.into(), shown_failures: 0.into(), progress: None.into() }
+        ProcessRunner { folder, job, log, shown_failures: 0.into(), progress: None.into() }
     }
 
     /// The setup has the machine's network, from which its commands may fetch charts.
     pub async fn set_up(&self) -> Result<()> {
         self.work(&Job { is_isolated: false, ..self.job.clone() }).await.map(drop)
+    }
+
+    /// Carries out an errand on the state of the setup. A test has the machine's network, as it has without Kelson.
+    pub async fn send<T: DeserializeOwned>(&self, errand: Errand) -> Result<T> {
+        let is_isolated = self.job.is_isolated && !matches!(errand, Errand::Record(_));
+        self.work(&Job { is_isolated, errand: Some(errand), ..self.job.clone() }).await?;
+        errand::result(self.folder.path())
     }
 
     pub fn finish(self) {
@@ -55,7 +63,7 @@ impl<'a> ProcessRunner<'a> {
     }
 
     async fn work(&self, job: &Job) -> Result<RunOutcome> {
-        let folder = self.folder.path().join(self.started.replace(self.started.get() + 1).to_string());
+        let folder = self.folder.next_run();
         let text = serde_json::to_vec(job)?;
         let written = fs::create_dir_all(folder.join(FILES)).and_then(|()| fs::write(folder.join(JOB_FILE), text));
         written.with_context(|| format!("cannot write into {}; set TMPDIR", folder.display()))?;

@@ -13,6 +13,7 @@ use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ADMIN, Cluster};
+use super::errand::Errand;
 use super::operator::OperatorProcess;
 use super::{network, pod, state};
 use crate::run::family::Family;
@@ -31,8 +32,9 @@ pub(super) struct Job {
     pub operator: Vec<String>,
     /// Whether the run gets a network namespace.
     pub is_isolated: bool,
-    /// `None` for the setup.
+    /// The setup has neither a request nor an errand.
     pub request: Option<RunRequest>,
+    pub errand: Option<Errand>,
 }
 
 /// Without a folder, only tries whether network namespaces work. The caller must have no other thread.
@@ -77,14 +79,25 @@ fn exit(family: &Family, code: i32) -> ! {
 }
 
 async fn work(job: &Job, folder: &Path, tasks: &mut Tasks) -> Result<RunOutcome> {
-    let scenario = Scenario::parse(&job.scenario, &job.folder)?;
+    let mut scenario = Scenario::parse(&job.scenario, &job.folder)?;
     let state_file = folder.with_file_name("state");
-    let cluster = Cluster::start(&scenario, folder, job.request.as_ref().map(|_| &*state_file), tasks).await?;
+    let is_setup = job.request.is_none() && job.errand.is_none();
+    let cluster = Cluster::start(&scenario, folder, (!is_setup).then_some(&*state_file), tasks).await?;
+    for (name, value) in cluster.start_http_proxy(&scenario, tasks).await? {
+        scenario.operator.env.entry(name).or_insert(value);
+    }
 
     let run = async {
         if let Some(request) = &job.request {
             let mut operator = OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
             return check::execute(&cluster, &mut operator, &scenario, request).await;
+        }
+        if let Some(errand) = &job.errand {
+            let mut operator = OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
+            return errand.carry_out(&cluster, &mut operator, &scenario).await.map(|()| RunOutcome::default());
+        }
+        if !scenario.simulation.is_null() {
+            pod::store_simulation(cluster.admin(), &scenario.simulation).await?;
         }
         check::set_up(&cluster, &scenario).await?;
         if scenario.operator.pod.is_some() {

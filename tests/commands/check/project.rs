@@ -77,7 +77,8 @@ fn the_derived_scenario_has_only_changes_that_the_api_server_accepts() {
 #[test]
 fn a_sample_with_an_empty_spec_is_used_and_a_refused_one_is_named() {
     let Some(user) = developer() else { return };
-    let sample = |kind, spec| format!("{{apiVersion: example.com/v1, kind: {kind}, metadata: {{name: a}}, spec: {spec}}}");
+    let sample =
+        |kind, spec| format!("{{apiVersion: example.com/v1, kind: {kind}, metadata: {{name: a}}, spec: {spec}}}");
     fs::write(user.path("config/samples/example_v1_shop.yaml"), sample("Shop", "null")).unwrap();
     fs::write(user.path("config/samples/example_v1_van.yaml"), sample("Van", "{wheels: 3}")).unwrap();
     run(&user, "kelson check --save scenario.yaml", 0);

@@ -1,4 +1,4 @@
-"""`kelson check` on releases of KubeRay, LeaderWorkerSet and JobSet. It must find the reported bugs, and no others."""
+"""`kelson check` on releases of four public operators. It must find the reported bugs, and no others."""
 
 import argparse
 import json
@@ -46,11 +46,15 @@ class Case:
     # These bugs depend on timing, or their faults come late in the plan.
     possible: tuple[str, ...] = ()
     variables: dict[str, str] = field(default_factory=dict)
+    # A case of the scenario that Kelson derives, and a kind of faults. Without them, the scenario is a file.
+    derived: tuple[str, str] | None = None
+    most_runs: int = sys.maxsize
 
 
 KUBERAY = Operator("kuberay", "github.com/ray-project/kuberay/ray-operator", "v1.5.0")
 LWS = Operator("lws", "sigs.k8s.io/lws", "v0.10.0", "./cmd")
 JOBSET = Operator("jobset", "sigs.k8s.io/jobset", "v0.12.0")
+RABBITMQ = Operator("rabbitmq", "github.com/rabbitmq/cluster-operator", "v1.6.0")
 SUSPENDED_PODS = tuple(f"leaked-object Pod train-{name}" for name in ("head", "head-*", "small-worker-*"))
 CASES = {
     "kuberay": Case(KUBERAY, required=("duplicated-object Pod train-head-*",), possible=SUSPENDED_PODS),
@@ -59,6 +63,30 @@ CASES = {
         LWS, required=("missed-replacement Pod serve-*",), possible=("leaked-object ControllerRevision serve-*-*",)
     ),
     "jobset": Case(JOBSET),
+    "rabbitmq-648": Case(
+        RABBITMQ,
+        required=("wrong-deletion StatefulSet sample-server",),
+        derived=("recreate", "stale-spec"),
+        most_runs=2,
+    ),
+    "rabbitmq-653": Case(
+        RABBITMQ,
+        required=("wrong-deletion StatefulSet sample-server",),
+        derived=("grow-persistence.storage", "stale-spec"),
+        most_runs=2,
+    ),
+    "rabbitmq-758": Case(
+        RABBITMQ,
+        required=("history-dependence StatefulSet sample-server spec.replicas",),
+        derived=("scale-replicas", "missed-step"),
+        most_runs=2,
+    ),
+    "rabbitmq-782": Case(
+        RABBITMQ,
+        required=("different-field PersistentVolumeClaim persistence-sample-server-* spec.resources.requests.storage",),
+        derived=("grow-persistence.storage", "crash"),
+        most_runs=3,
+    ),
 }
 
 
@@ -66,15 +94,20 @@ def check(name: str, options: argparse.Namespace) -> Any:
     """Returns the report. Progress goes to standard error."""
     case = CASES[name]
     source, program = case.operator.build(options.results)
-    command = [options.kelson, "check", "--operator", shlex.quote(str(program)), f"--runs={options.runs}"]
-    command += ["--scenario", SCENARIOS / f"{case.operator.name}.yaml", f"--jobs={options.jobs}"]
+    command = [options.kelson, "check", "--operator", shlex.quote(str(program)), f"--jobs={options.jobs}"]
+    if case.derived:
+        # The longest pause of RabbitMQ's operator is 3 s.
+        command += ["--case", case.derived[0], "--faults", case.derived[1], "--patience=5s"]
+    else:
+        command += ["--scenario", SCENARIOS / f"{case.operator.name}.yaml"]
+    command += [f"--runs={min(options.runs, case.most_runs)}"]
     command += ["-o", "json", "--html", options.results / f"{name}.html"]
 
     print(f"checking {name}", flush=True)
     with tempfile.TemporaryDirectory() as home:
         Path(home, "kubectl").symlink_to(options.kubectl)
         environment = {"HOME": home, "PATH": f"{home}:{os.environ['PATH']}", "SOURCE": str(source), **case.variables}
-        done = subprocess.run(isolated(command), env=environment, stdout=subprocess.PIPE, text=True)
+        done = subprocess.run(isolated(command), cwd=source, env=environment, stdout=subprocess.PIPE, text=True)
     (options.results / f"{name}.json").write_text(done.stdout)
     if done.returncode not in (0, 1):
         sys.exit(f"{name}: `kelson check` has the exit code {done.returncode}")

@@ -10,7 +10,10 @@ mod profile;
 pub use ipv6::Ipv6Ranges;
 pub use placement::{PLACEMENT_LABEL, node_kind};
 pub use placement::{Placement, PodRule};
-pub use profile::{ComponentFlags, Mount, PoolProfile, PortMapping, Protocol, ProxyMode, StoreProfile, TestProfile};
+pub use profile::{
+    ComponentFlags, KindProfile, Mount, PoolProfile, PortMapping, Protocol, ProxyMode, SharedNetwork, StoreProfile,
+    TestProfile,
+};
 
 /// The field of a request for a new cluster that names the file with its [`TestProfile`].
 pub const PROFILE_FIELD: &str = "kelsonTestProfile";

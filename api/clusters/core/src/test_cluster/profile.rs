@@ -42,6 +42,46 @@ pub struct TestProfile {
     pub registry_mirrors: BTreeMap<String, Vec<String>>,
     /// By the name of the pool.
     pub pools: BTreeMap<String, PoolProfile>,
+    /// Processes of earlier releases refuse unknown fields, so an absent one is not written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind_cluster: Option<KindProfile>,
+    /// Set by `kelson kind`; it is no field of the cluster file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shared_network: Option<SharedNetwork>,
+}
+
+/// Gives a cluster the objects, labels and files of a cluster of kind, in place of those of AKS.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct KindProfile {
+    /// Whether nodes are not ready until the user installs a network plugin.
+    #[serde(rename = "disableDefaultCNI")]
+    pub disable_default_cni: bool,
+    pub disable_kube_proxy: bool,
+    /// The search domains of real nodes. `None`: those of the machine.
+    pub dns_search: Option<Vec<String>>,
+    /// Whether Services of the type LoadBalancer get an address. In kind that needs an installation.
+    pub load_balancers: bool,
+    /// Whether the API server has `metrics.k8s.io` beside real nodes. In kind that needs an installation, too.
+    pub resource_metrics: bool,
+}
+
+/// Puts the real nodes of a cluster into the network `kind`, in which they and the machine reach each other.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+#[non_exhaustive]
+pub struct SharedNetwork {
+    /// The cluster's name in that network.
+    pub cluster: String,
+    /// The values of `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`, by these names. They may have passwords.
+    pub proxy_variables: BTreeMap<String, String>,
+}
+
+impl std::fmt::Debug for SharedNetwork {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("SharedNetwork").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
 }
 
 /// The settings of the cluster's store, with the meanings of etcd's flags.
@@ -161,6 +201,12 @@ impl TestProfile {
         self.pools.values().any(|pool| pool.real)
     }
 
+    /// Whether the API server has `metrics.k8s.io` itself. Helm refuses to install metrics-server over that APIService,
+    /// and only real nodes can run one.
+    pub fn serves_resource_metrics(&self) -> bool {
+        self.kind_cluster.as_ref().is_none_or(|kind| kind.resource_metrics || !self.has_real_nodes())
+    }
+
     /// The names that the API server's certificate has beside the usual ones.
     pub fn certificate_names(&self) -> Vec<String> {
         self.api_server_names.iter().cloned().chain(self.api_server_address.map(|ip| ip.to_string())).collect()
@@ -178,7 +224,7 @@ impl TestProfile {
 
     /// The profile of a fork. It names nothing of the machine, because a tenant can own the fork.
     pub fn for_fork(self) -> TestProfile {
-        let TestProfile { feature_gates, runtime_config, placement, ipv6, .. } = self;
-        TestProfile { feature_gates, runtime_config, placement, ipv6, ..TestProfile::default() }
+        let TestProfile { feature_gates, runtime_config, placement, ipv6, kind_cluster, .. } = self;
+        TestProfile { feature_gates, runtime_config, placement, ipv6, kind_cluster, ..TestProfile::default() }
     }
 }

@@ -36,6 +36,7 @@ data:
             max_concurrent 1000
         }
         cache 30
+        reload
         loadbalance
     }
 ---

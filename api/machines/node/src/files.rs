@@ -266,8 +266,14 @@ pub fn kube_proxy(layout: &NodeLayout, machine: &NodeMachine, network: PodNetwor
     })
 }
 
-/// containerd's configuration (TOML), for folders and a socket of its own.
-pub fn containerd(layout: &NodeLayout, machine: &NodeMachine, network_plugins: &Path, network: PodNetwork) -> String {
+/// containerd's configuration (TOML), for a socket of its own. Its folders are the node's own unless `is_standard`.
+pub fn containerd(
+    layout: &NodeLayout,
+    machine: &NodeMachine,
+    network_plugins: &Path,
+    network: PodNetwork,
+    is_standard: bool,
+) -> String {
     // Strings of JSON are strings of TOML.
     let quoted = |text: &str| Value::from(text).to_string();
     let path = |path: &str| quoted(&layout.text(path));
@@ -277,10 +283,17 @@ pub fn containerd(layout: &NodeLayout, machine: &NodeMachine, network_plugins: &
     if network == PodNetwork::External {
         // Where network plugins install themselves.
         (network_folder, template) = (quoted("/etc/cni/net.d"), quoted(""));
-        if network_plugins != Path::new("/opt/cni/bin") {
-            plugins.insert_str(0, "\"/opt/cni/bin\", ");
-        }
     }
+    if (is_standard || network == PodNetwork::External) && network_plugins != Path::new("/opt/cni/bin") {
+        plugins.insert_str(0, "\"/opt/cni/bin\", ");
+    }
+
+    let (root, state) = match is_standard {
+        true => (PathBuf::from("/var/lib/containerd"), PathBuf::from("/run/containerd")),
+        false => (layout.folder.join("containerd"), Places::of(&layout.folder).run.path().join("containerd")),
+    };
+    let handlers: &[&str] = if is_standard { &["runc", "test-handler"] } else { &["runc"] };
+    let runtimes: String = handlers.iter().map(|handler| runc_handler(handler, machine.has_systemd)).collect();
     format!(
         "version = 3
 root = {root}
@@ -297,27 +310,27 @@ config_path = '/etc/containerd/certs.d'
 
 [plugins.'io.containerd.cri.v1.runtime']
 restrict_oom_score_adj = {restrict_oom_score}
-netns_mounts_under_state_dir = true
+netns_mounts_under_state_dir = {has_own_namespaces}
 
 [plugins.'io.containerd.cri.v1.runtime'.cni]
 bin_dirs = [{plugins}]
 conf_dir = {network_folder}
 conf_template = {template}
 use_internal_loopback = true
-
-[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc]
-runtime_type = 'io.containerd.runc.v2'
-
-[plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
-SystemdCgroup = {has_systemd}
-",
-        root = path("containerd"),
-        state = quoted(&Places::of(&layout.folder).run.path().join("containerd").display().to_string()),
+{runtimes}",
+        root = quoted(&root.display().to_string()),
+        state = quoted(&state.display().to_string()),
         socket = quoted(&layout.socket()),
         pause = quoted(PAUSE),
         restrict_oom_score = !machine.can_lower_oom_score,
-        has_systemd = machine.has_systemd,
+        has_own_namespaces = !is_standard,
     )
+}
+
+/// The tables of a runtime handler that runs runc.
+fn runc_handler(name: &str, has_systemd: bool) -> String {
+    let table = format!("plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.{name}");
+    format!("\n[{table}]\nruntime_type = 'io.containerd.runc.v2'\n\n[{table}.options]\nSystemdCgroup = {has_systemd}\n")
 }
 
 /// Template of the pod network. containerd fills in the address range when the kubelet has learned it from the Node.
@@ -444,6 +457,7 @@ mod tests {
             &machine(),
             Path::new("/usr/lib/cni"),
             PodNetwork::Routes,
+            false,
         );
         assert!(text.contains("\nroot = \"/a \\\"b\\\"/containerd\"\n"), "{text}");
         assert!(text.contains("\nrestrict_oom_score_adj = true\n"), "{text}");

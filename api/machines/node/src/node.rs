@@ -236,7 +236,7 @@ impl RealNode {
             session.write_files()?;
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
-                self.start_runtime(wanted, &mut tasks.runtime).await?;
+                self.start_runtime(wanted, overrides, &mut tasks.runtime).await?;
             }
             let agents = session.start(&mut tasks.session).await?;
             let certificates = session.certificates();
@@ -280,7 +280,7 @@ impl RealNode {
     }
 
     /// Starts containerd, in place of an earlier one, and imports the images.
-    async fn start_runtime(&self, network: PodNetwork, tasks: &mut Tasks) -> Result<()> {
+    async fn start_runtime(&self, network: PodNetwork, overrides: &ProgramOverrides, tasks: &mut Tasks) -> Result<()> {
         take(tasks).stop().await?;
         let programs = &self.programs;
         let layout = &self.layout;
@@ -293,7 +293,8 @@ impl RealNode {
         if let Some(endpoint) = &programs.endpoint {
             return external::attach(endpoint, layout, network).await;
         }
-        let config = files::containerd(layout, &self.machine, &programs.network, network);
+        let config =
+            files::containerd(layout, &self.machine, &programs.network, network, overrides.has_standard_runtime);
         layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {

@@ -47,6 +47,9 @@ pub struct ProgramOverrides {
     pub kube_proxy: Map<String, Value>,
     /// The second address of a dual-stack node. Its pods then have both families.
     pub ipv6_address: Option<Ipv6Addr>,
+    /// Whether containerd has its default folders, and the runtime handler of Kubernetes' tests. That is for a node
+    /// with a root file system of its own, where no other containerd runs.
+    pub has_standard_runtime: bool,
 }
 
 impl ProgramOverrides {

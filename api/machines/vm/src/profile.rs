@@ -26,6 +26,10 @@ pub fn check_profile(profile: &TestProfile) -> Result<()> {
             kelson_node::is_node_name(name.strip_prefix("*.").unwrap_or(name)) || name.parse::<IpAddr>().is_ok();
         ensure!(is_valid, "apiServerNames: {name:?} must be an IP address or a host name in lowercase");
     }
+    for domain in profile.kind_cluster.iter().flat_map(|kind| kind.dns_search.iter().flatten()) {
+        let is_valid = domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        ensure!(is_valid, "dnsSearch: {domain:?} is no domain; write each one as an entry of its own");
+    }
     for name in profile.kube_proxy_config.keys() {
         ProgramOverrides::check_proxy_setting(name).context("kubeProxyConfig")?;
     }
@@ -67,6 +71,10 @@ fn check_mount(mount: &Mount, profile: &TestProfile) -> Result<()> {
     let hides_mirrors = hides(REGISTRY_FOLDER) && !profile.registry_mirrors.is_empty();
     ensure!(!hides_mirrors, "it would hide the registryMirrors; use one of the two");
 
+    // Such a node writes to its own layer over the machine's folders.
+    if profile.shared_network.is_some() {
+        return Ok(());
+    }
     let mut shared = SHARED.iter().filter(|folder| path.starts_with(folder) && Path::new(folder).exists());
     if let Some(folder) = shared.next().filter(|_| !path.exists()) {
         bail!("{folder} is read-only in a node: choose a nodePath outside of it, or one that this machine has");

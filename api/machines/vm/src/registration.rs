@@ -20,6 +20,11 @@ fn is_for_kubelet(key: &str) -> bool {
     (is_allowed || !is_reserved) && key != REAL_LABEL
 }
 
+/// The URL at which nodes reach the API server.
+pub fn server() -> String {
+    format!("https://{GATEWAY}:{API_PORT}")
+}
+
 /// A node of a pool, with its files in `folder`.
 pub fn node(node: &NodeRegistration, bootstrap: &Bootstrap, image: &VmImage, folder: PathBuf) -> Result<RealNode> {
     let mut settings = NodeSettings::new(bootstrap.dns_address);
@@ -30,7 +35,7 @@ pub fn node(node: &NodeRegistration, bootstrap: &Bootstrap, image: &VmImage, fol
     settings.kubelet.insert("maxPods".into(), node.max_pods.into());
     settings.features.network_policy = node.enforces_policies();
     let credentials = Kubeconfig {
-        server: format!("https://{GATEWAY}:{API_PORT}"),
+        server: server(),
         certificate_authority: bootstrap.authority.clone().into(),
         token: bootstrap.token.clone(),
         ..Kubeconfig::default()

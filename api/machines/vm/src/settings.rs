@@ -3,6 +3,7 @@
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
+use kelson_clusters::pool::real::POOL_LABEL;
 use kelson_clusters::pool::{RealVm, RealVmPlan};
 use kelson_clusters::test_cluster::{PoolProfile, TestProfile};
 use serde::{Deserialize, Serialize};
@@ -59,6 +60,11 @@ pub struct BootSettings {
 }
 
 impl BootSettings {
+    /// The administrator's kubeconfig on the machine. It is in the cluster's folder, as `vms/disks` is.
+    pub fn admin_kubeconfig(&self) -> PathBuf {
+        self.disks.join("../../kubeconfig")
+    }
+
     /// The settings of the VM's pool.
     pub fn pool(&self) -> PoolProfile {
         self.profile.pools.get(pool_of(&self.vm)).cloned().unwrap_or_default()
@@ -67,5 +73,6 @@ impl BootSettings {
 
 /// The name of a VM's pool.
 pub fn pool_of(vm: &RealVm) -> &str {
-    vm.node.labels.get("kubernetes.azure.com/agentpool").map_or("", String::as_str)
+    let labels = &vm.node.labels;
+    labels.get("kubernetes.azure.com/agentpool").or(labels.get(POOL_LABEL)).map_or("", String::as_str)
 }

@@ -17,6 +17,10 @@ pub const MACHINE_TAG: &str = "kelson-machine-";
 pub const REAL_LABEL: &str = "kelson.dev/containers";
 /// Label of the nodes that enforce NetworkPolicies, with the value of `networkPolicy`.
 pub const POLICY_LABEL: &str = "kubernetes.azure.com/network-policy";
+/// The same label in a cluster that has none of AKS.
+pub const PLAIN_POLICY_LABEL: &str = "kelson.dev/network-policy";
+/// Label with the name of a node's pool in such a cluster.
+pub const POOL_LABEL: &str = "kelson.dev/pool";
 /// The subnet of the real VMs of each cluster: the default one of AKS.
 pub const NODE_SUBNET: Ipv4Net = Ipv4Net::new_assert(Ipv4Addr::new(10, 224, 0, 0), 16);
 /// Address of the router in that subnet. VMs and pods reach the API server there.
@@ -47,7 +51,7 @@ pub struct NodeRegistration {
 impl NodeRegistration {
     /// Whether the node enforces NetworkPolicies.
     pub fn enforces_policies(&self) -> bool {
-        self.labels.contains_key(POLICY_LABEL)
+        self.labels.contains_key(POLICY_LABEL) || self.labels.contains_key(PLAIN_POLICY_LABEL)
     }
 }
 

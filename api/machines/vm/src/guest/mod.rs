@@ -2,7 +2,9 @@
 
 mod container_logs;
 pub mod disks;
+mod paths;
 pub mod root;
+mod root_folder;
 
 use std::path::Path;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -11,8 +13,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use container_logs::ContainerLogs;
 use kelson_clusters::pool::RealVm;
-use kelson_clusters::test_cluster::Ipv6Ranges;
-use kelson_node::{KUBELET_ROOT, ProgramOverrides, RealNode};
+use kelson_clusters::test_cluster::{Ipv6Ranges, KindProfile};
+use kelson_node::{KUBELET_ROOT, PodNetwork, ProgramOverrides, RealNode};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -59,10 +61,25 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
     let mut node = registration::node(&vm.node, &settings.bootstrap, &image, NODE_FOLDER.into())?;
     // Its disk is the machine's, which the kubelet cannot free.
     node.settings.frees_disk = false;
-    node.settings.kubelet.insert("kubeReserved".into(), reserved(vm));
+    match &settings.profile.kind_cluster {
+        Some(kind) => configure_as_kind(&mut node, kind),
+        None => drop(node.settings.kubelet.insert("kubeReserved".into(), reserved(vm))),
+    }
     node.settings.kubelet.insert("providerID".into(), vm.provider_id.clone().into());
     node.settings.kubelet.extend(kubelet_config(settings));
     Ok((node, disks::serve(vm, settings.profile.world_writable_volumes, Path::new(KUBELET_ROOT))?))
+}
+
+/// A node of kind has static pods, and its kubelet neither reserves resources nor evicts pods.
+fn configure_as_kind(node: &mut RealNode, kind: &KindProfile) {
+    let settings = &mut node.settings;
+    let thresholds = json!({"imagefs.available": "0%", "nodefs.available": "0%", "nodefs.inodesFree": "0%"});
+    settings.kubelet.insert("evictionHard".into(), thresholds);
+    settings.kubelet.insert("staticPodPath".into(), paths::STATIC_PODS.into());
+    settings.features.proxy = !kind.disable_kube_proxy;
+    if kind.disable_default_cni {
+        settings.features.network = PodNetwork::External;
+    }
 }
 
 /// The user's fields of the kubelet's configuration. A gate of the pool has priority over that of the cluster.
@@ -79,6 +96,7 @@ fn kubelet_config(settings: &BootSettings) -> Map<String, Value> {
 fn overrides(settings: &BootSettings) -> ProgramOverrides {
     let profile = &settings.profile;
     let mut overrides = ProgramOverrides::default();
+    overrides.has_standard_runtime = true;
     overrides.kubelet_flags = settings.pool().kubelet_flags.pairs();
     overrides.ipv6_address = profile.ipv6.map(|_| Ipv6Ranges::node_address(settings.bootstrap.address));
     overrides.kube_proxy = profile.kube_proxy_config.clone();

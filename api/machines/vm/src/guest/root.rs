@@ -1,8 +1,8 @@
-//! The root file system of a VM: an empty folder with the machine's programs, read-only. Nothing else of the machine is
-//! in it, so that a `hostPath` volume shows neither the region's keys nor other clusters. That prevents accidents, not
-//! attacks: such a volume reaches containerd's socket and `/proc/sys`, and so gives root on the machine.
+//! The root file system of a VM: an empty folder with the machine's programs, which it cannot change. Nothing else of
+//! the machine is in it, so that a `hostPath` volume shows neither the region's keys nor other clusters. That prevents
+//! accidents, not attacks: such a volume reaches containerd's socket and `/proc/sys`, and so gives root on the machine.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -12,22 +12,26 @@ use kelson_clusters::pool::RealVm;
 use kelson_common::sort;
 
 use super::disks::DISK_FOLDER;
+use super::paths::{self, PLUGIN_FOLDER};
+use super::root_folder::Root;
 use crate::cgroup::{UNIFIED, parse_processors};
 use crate::folder::NODE_FOLDER;
 use crate::mirrors::{self, REGISTRY_FOLDER};
+use crate::overlay;
 use crate::settings::{BootSettings, VmImage};
 use crate::syscall::{bind, mount, switch_root};
 
 /// What a VM gets of the machine, where that has it.
-pub const SHARED: [&str; 17] = [
+pub const SHARED: [&str; 18] = [
     "/usr",
     "/bin",
     "/sbin",
     "/lib",
     "/lib64",
-    "/opt/cni/bin",
+    PLUGIN_FOLDER,
     "/etc/alternatives",
     "/etc/ca-certificates",
+    "/etc/ca-certificates.conf",
     "/etc/iproute2",
     "/etc/ld.so.cache",
     "/etc/localtime",
@@ -65,29 +69,6 @@ const KERNEL_SETTINGS: [&str; 6] = [
     "kernel/keys/root_maxbytes",
 ];
 
-/// The root folder, before it is the root.
-struct Root<'a>(&'a Path);
-
-impl Root<'_> {
-    fn at(&self, path: impl AsRef<Path>) -> PathBuf {
-        self.0.join(path.as_ref().strip_prefix("/").unwrap_or(path.as_ref()))
-    }
-
-    fn write(&self, path: &str, text: &str) -> Result<()> {
-        let file = self.at(path);
-        let written =
-            std::fs::create_dir_all(file.parent().unwrap_or(self.0)).and_then(|()| std::fs::write(&file, text));
-        written.with_context(|| format!("cannot write {}", file.display()))
-    }
-
-    /// Lays an ordinary file over one of the kernel.
-    fn cover(&self, path: &str, text: &str) -> Result<()> {
-        let copy = format!("/run/kernel{path}");
-        self.write(&copy, text)?;
-        bind(&self.at(copy), &self.at(path), false)
-    }
-}
-
 /// Builds the root and makes it that of the mount namespace. Returns the image with the paths that it has there.
 pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     let root = Root(&settings.root);
@@ -104,7 +85,11 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     std::fs::create_dir_all(&pod_logs)?;
     bind(&pod_logs, &root.at("/var/log/pods"), false)?;
     symlink("../run", root.at("/var/run"))?;
-    let program_folders = share_programs(&root, &settings.image.program_folders)?;
+    let program_folders = share_programs(settings)?;
+    paths::link_runtime(&root)?;
+    if settings.profile.kind_cluster.is_some() {
+        paths::add_kind_files(&root, settings)?;
+    }
     let mut archives = Vec::new();
     for (at, archive) in settings.image.archives.iter().enumerate() {
         archives.push(PathBuf::from(format!("/var/lib/kelson/images/{at}.tar")));
@@ -115,7 +100,7 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     mount_devices(&root)?;
     mount_kernel(&root, settings)?;
     show_size(&root, &settings.vm)?;
-    configure_registries(&root, &settings.profile.registry_mirrors)?;
+    configure_registries(&root, settings)?;
     let mut mounts = settings.pool().mounts;
     // A folder comes before the mounts in it.
     sort::by(&mut mounts, |one, other| one.node_path.cmp(&other.node_path));
@@ -128,10 +113,10 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
 }
 
 /// Shares the system, and the folders that have programs of a node or the targets of their links. Returns the former.
-fn share_programs(root: &Root<'_>, folders: &[PathBuf]) -> Result<Vec<PathBuf>> {
+fn share_programs(settings: &BootSettings) -> Result<Vec<PathBuf>> {
     let mut shared: BTreeSet<PathBuf> = SHARED.iter().map(PathBuf::from).filter(|path| path.exists()).collect();
     let mut searched = Vec::new();
-    for folder in folders {
+    for folder in &settings.image.program_folders {
         let programs: Vec<PathBuf> = PROGRAMS.iter().filter_map(|name| folder.join(name).canonicalize().ok()).collect();
         if !programs.is_empty() {
             searched.push(folder.clone());
@@ -139,36 +124,37 @@ fn share_programs(root: &Root<'_>, folders: &[PathBuf]) -> Result<Vec<PathBuf>> 
             shared.extend(programs);
         }
     }
+    if settings.profile.kind_cluster.is_some() {
+        // Its nodes have their own network plugins.
+        shared.retain(|path| !path.starts_with(PLUGIN_FOLDER));
+    }
     // In the order of the set a folder comes before its content.
     for path in shared.iter().filter(|path| !path.ancestors().skip(1).any(|above| shared.contains(above))) {
-        bind(path, &root.at(path), true)?;
+        overlay::share(settings, path)?;
     }
     Ok(searched)
 }
 
 /// Gives containerd the cluster's mirrors, and the machine's settings for all other registries.
-fn configure_registries(root: &Root<'_>, registries: &BTreeMap<String, Vec<String>>) -> Result<()> {
+fn configure_registries(root: &Root<'_>, settings: &BootSettings) -> Result<()> {
+    let registries = &settings.profile.registry_mirrors;
     let folder = Path::new(REGISTRY_FOLDER);
     if registries.is_empty() && folder.exists() {
-        return bind(folder, &root.at(folder), true);
+        return overlay::share(settings, folder);
     }
 
     for (registry, urls) in registries {
         root.write(&format!("{REGISTRY_FOLDER}/{registry}/hosts.toml"), &mirrors::hosts_file(urls))?;
     }
     let others = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    others
-        .filter(|path| path.exists() && !root.at(path).exists())
-        .try_for_each(|path| bind(&path, &root.at(&path), true))
+    others.filter(|path| path.exists() && !root.at(path).exists()).try_for_each(|path| overlay::share(settings, &path))
 }
 
 fn write_settings(root: &Root<'_>, settings: &BootSettings) -> Result<()> {
     let name = &settings.vm.node.name;
     let address = settings.bootstrap.address;
-    // systemd-resolved lists its stub in /etc/resolv.conf, which the VM does not reach.
-    let resolvers = ["/run/systemd/resolve/resolv.conf", "/etc/resolv.conf"];
-    let resolver = resolvers.iter().find_map(|file| std::fs::read_to_string(file).ok());
-    root.write("/etc/resolv.conf", &resolver.unwrap_or_default())?;
+    root.write("/etc/resolv.conf", &paths::resolver(settings))?;
+    root.write("/etc/hostname", &format!("{name}\n"))?;
     root.write("/etc/hosts", &format!("127.0.0.1 localhost\n{address} {name}\n"))?;
     root.write("/etc/passwd", "root:x:0:0:root:/root:/bin/sh\n")?;
     root.write("/etc/group", "root:x:0:\n")?;
@@ -186,6 +172,9 @@ fn mount_devices(root: &Root<'_>) -> Result<()> {
     mount("devpts", &root.at("/dev/pts"), "newinstance,ptmxmode=0666")?;
     mount("tmpfs", &root.at("/dev/shm"), "")?;
     symlink("pts/ptmx", root.at("/dev/ptmx"))?;
+    for (descriptor, name) in ["stdin", "stdout", "stderr"].iter().enumerate() {
+        symlink(format!("/proc/self/fd/{descriptor}"), root.at("/dev").join(name))?;
+    }
     Ok(symlink("/proc/self/fd", root.at("/dev/fd"))?)
 }
 

@@ -39,16 +39,18 @@ const COMPONENT: &str = "cloud-controller-manager";
 
 /// Serves all clusters for as long as the region runs.
 pub async fn run(region: Arc<Region>) {
-    region.serve_clusters(POLL_INTERVAL, is_running, |key| serve(region.clone(), key)).await;
+    region.serve_clusters(POLL_INTERVAL, is_served, |key| serve(region.clone(), key)).await;
 }
 
-fn is_running(cluster: &Cluster) -> bool {
-    !cluster.stopped && !cluster.deleting && !cluster.version.is_empty() && cluster.extensions.asleep.is_none()
+fn is_served(cluster: &Cluster) -> bool {
+    let is_running =
+        !cluster.stopped && !cluster.deleting && !cluster.version.is_empty() && cluster.extensions.asleep.is_none();
+    is_running && cluster.has_load_balancers()
 }
 
 /// Serves one cluster while it runs. Returns its key.
 async fn serve(region: Arc<Region>, key: String) -> String {
-    while let Some(cluster) = region.clusters.get(&key).filter(|cluster| is_running(cluster)) {
+    while let Some(cluster) = region.clusters.get(&key).filter(|cluster| is_served(cluster)) {
         let result = match region.kubernetes(&cluster) {
             Ok(Some(kubernetes)) => sync_and_wait(&region, &cluster, &kubernetes).await,
             _ => Err(ArmError::internal("the control plane does not run")),
@@ -153,7 +155,7 @@ async fn own_address(region: &Region, cluster: &Cluster, id: &str, service: &Ser
     let resource = match (found, ResourceId::parse(id)) {
         (Some(found), _) => found,
         // A deletion of the cluster has removed its group meanwhile.
-        _ if !region.clusters.get(&cluster.key()).is_some_and(|now| is_running(&now)) => return Ok(None),
+        _ if !region.clusters.get(&cluster.key()).is_some_and(|now| is_served(&now)) => return Ok(None),
         (None, None) => return Ok(None),
         (None, Some(id)) => {
             region.complete_node_group(cluster).await?;

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | work on running clusters | `upgrade`, `autoscaler`, `advance` |
 //! | operations and their records; the traits `Host` and `Provider` | `region` |
-//! | the names, sizes and labels of nodes | `profile`, `plain` |
+//! | the names, sizes and labels of nodes | `profile`, `plain`, `kind` |
 //! | rules | `cluster`, `pool`, `backup`, `test_cluster` |
 //! | the log store and its collector | `logs` |
 //! | failures | `error`, `health` |
@@ -18,6 +18,7 @@ pub mod cluster;
 pub mod error;
 pub mod health;
 pub mod ipv4_range;
+pub mod kind;
 pub mod logs;
 pub mod plain;
 pub mod pool;

@@ -10,6 +10,7 @@ use crate::cluster::ClusterRecord;
 use crate::error::ClusterResult;
 use crate::plain::Shape;
 use crate::pool::labels::{INSTANCE_TYPE, ZONE};
+use crate::pool::real::POOL_LABEL;
 use crate::pool::{NodeCapacity, NodeSpec, NodeVm, Pool, PoolRecord, SizeSpec};
 use crate::test_cluster::TestProfile;
 
@@ -21,6 +22,10 @@ pub struct LabelKeys {
     pub image: &'static str,
     /// Only the nodes of VMs have it.
     pub managed: &'static str,
+}
+
+impl LabelKeys {
+    pub const PLAIN: LabelKeys = LabelKeys { pool: POOL_LABEL, image: "kelson.dev/image", managed: POOL_LABEL };
 }
 
 /// What messages call a cluster and a pool.
@@ -43,6 +48,10 @@ pub struct Offer {
     pub price: i128,
 }
 
+pub fn plain_node_name(pool: &Pool, number: u32) -> String {
+    format!("{}-{number:06}", pool.name)
+}
+
 /// The rules of one cluster. The defaults are the plain profile.
 pub trait Profile: ClusterRecord {
     /// A copy, on which the autoscaler tries changes.
@@ -53,12 +62,12 @@ pub trait Profile: ClusterRecord {
     }
 
     fn label_keys(&self) -> LabelKeys {
-        LabelKeys { pool: "kelson.dev/pool", image: "kelson.dev/image", managed: "kelson.dev/pool" }
+        LabelKeys::PLAIN
     }
 
     /// A pool gives each number once.
     fn node_name(&self, pool: &Pool, number: u32) -> String {
-        format!("{}-{number:06}", pool.name)
+        plain_node_name(pool, number)
     }
 
     /// The name of a pool in the status of the autoscaler, and in the rules of its priority expander.
@@ -88,13 +97,16 @@ pub trait Profile: ClusterRecord {
             ("kubernetes.io/arch", &node.size.arch),
             ("beta.kubernetes.io/os", &node.os),
             ("beta.kubernetes.io/arch", &node.size.arch),
-            (INSTANCE_TYPE, &node.size.name),
-            ("topology.kubernetes.io/region", self.location()),
             (self.label_keys().pool, &node.pool),
+        ];
+        let of_cloud = [
+            (INSTANCE_TYPE, node.size.name.as_str()),
+            ("topology.kubernetes.io/region", self.location()),
             ("agentpool", &node.pool),
         ];
+        let labels = labels.into_iter().chain((!self.is_like_kind()).then_some(of_cloud).into_iter().flatten());
         let zone = (!node.zone.is_empty()).then(|| (ZONE.into(), format!("{}-{}", self.location(), node.zone)));
-        labels.into_iter().map(|(key, value)| (key.into(), value.into())).chain(zone).collect()
+        labels.map(|(key, value)| (key.into(), value.into())).chain(zone).collect()
     }
 
     /// Whether only a quota that the provider's administrator has set limits it, and not the default one.
@@ -114,6 +126,11 @@ pub trait Profile: ClusterRecord {
 
     fn test_profile(&self) -> Option<TestProfile> {
         None
+    }
+
+    /// Whether it has the contents of a cluster of kind, and those of no cloud.
+    fn is_like_kind(&self) -> bool {
+        self.test_profile().is_some_and(|profile| profile.kind_cluster.is_some())
     }
 
     /// Whether its nodes come with a network plugin. Otherwise they are not ready until the user installs one.

@@ -1,8 +1,9 @@
 //! A cluster of AKS as the life cycle sees it: its state, and the names, sizes and labels of its nodes.
 
+use kelson_clusters::kind;
 use kelson_clusters::plain::Shape;
 use kelson_clusters::pool::NodeCapacity;
-use kelson_clusters::profile::{LabelKeys, Offer, Profile, Provisioner, Terms};
+use kelson_clusters::profile::{LabelKeys, Offer, Profile, Provisioner, Terms, plain_node_name};
 use serde_json::{Value, json};
 
 use super::documents::ManagedClusterProperties;
@@ -90,7 +91,7 @@ impl ClusterRecord for Cluster {
 }
 
 /// A test cluster has the sizes, limits and terms of the plain profile. Its nodes keep the names and labels of AKS,
-/// which users select them by.
+/// which users select them by, unless it stands for a cluster of kind.
 impl Profile for Cluster {
     fn copy(&self) -> Box<dyn Profile> {
         Box::new(self.clone())
@@ -101,6 +102,9 @@ impl Profile for Cluster {
     }
 
     fn label_keys(&self) -> LabelKeys {
+        if self.is_like_kind() {
+            return LabelKeys::PLAIN;
+        }
         LabelKeys {
             pool: "kubernetes.azure.com/agentpool",
             image: "kubernetes.azure.com/node-image-version",
@@ -109,31 +113,23 @@ impl Profile for Cluster {
     }
 
     fn node_name(&self, pool: &Pool, number: u32) -> String {
-        pool::node_name(pool, &self.uid, number)
+        if self.is_like_kind() { plain_node_name(pool, number) } else { pool::node_name(pool, &self.uid, number) }
     }
 
     fn node_group(&self, pool: &str) -> String {
-        format!("aks-{pool}-{}-vmss", self.uid)
+        if self.is_like_kind() { pool.into() } else { format!("aks-{pool}-{}-vmss", self.uid) }
     }
 
     fn capacity(&self, record: &PoolRecord) -> Option<NodeCapacity> {
-        let catalogue = Catalogue::embedded();
-        let pool = &record.pool;
-        let Some(size) = catalogue.size(&pool.vm_size) else {
-            return Some(Shape::parse(&pool.vm_size)?.capacity(pool));
-        };
-        let allocatable = size.allocatable(&pool::node_options(record));
-        let default_disk = || size.os_disk(catalogue, &self.location, 0, Some(false)).map_or(0, |disk| disk.gib());
-        Some(NodeCapacity {
-            size: size.spec(),
-            cpu_millis: allocatable.cpu_millis,
-            memory_mib: allocatable.memory_mib,
-            os_disk_gib: if pool.os_disk_size_gb == 0 { default_disk() } else { pool.os_disk_size_gb },
-        })
+        let capacity = self.capacity_of_size(record)?;
+        Some(if record.is_real && self.is_like_kind() { kind::without_reservations(capacity) } else { capacity })
     }
 
     fn node_spec(&self, vm: &NodeVm, record: &PoolRecord, size: SizeSpec) -> NodeSpec {
-        pool::labeled_node(vm, record, size, self)
+        match self.kind_profile() {
+            Some(profile) => kind::node_spec(vm, record, size, &profile),
+            None => pool::labeled_node(vm, record, size, self),
+        }
     }
 
     fn is_exempt_from_default_quota(&self) -> bool {
@@ -176,6 +172,24 @@ impl Profile for Cluster {
 
     fn provisioner(&self) -> Option<&dyn Provisioner> {
         self.is_autoprovisioned().then_some(self)
+    }
+}
+
+impl Cluster {
+    fn capacity_of_size(&self, record: &PoolRecord) -> Option<NodeCapacity> {
+        let catalogue = Catalogue::embedded();
+        let pool = &record.pool;
+        let Some(size) = catalogue.size(&pool.vm_size) else {
+            return Some(Shape::parse(&pool.vm_size)?.capacity(pool));
+        };
+        let allocatable = size.allocatable(&pool::node_options(record));
+        let default_disk = || size.os_disk(catalogue, &self.location, 0, Some(false)).map_or(0, |disk| disk.gib());
+        Some(NodeCapacity {
+            size: size.spec(),
+            cpu_millis: allocatable.cpu_millis,
+            memory_mib: allocatable.memory_mib,
+            os_disk_gib: if pool.os_disk_size_gb == 0 { default_disk() } else { pool.os_disk_size_gb },
+        })
     }
 }
 

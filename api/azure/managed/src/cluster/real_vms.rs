@@ -27,6 +27,7 @@ const COREFILE: &str = ".:53 {
     }
     forward . /etc/resolv.conf
     cache 30
+    reload
     loadbalance
 }
 ";
@@ -48,12 +49,15 @@ impl Cluster {
     /// Range of the pods on real nodes; `None` without a real pool.
     pub(crate) fn real_pod_cidr(&self) -> Option<String> {
         let pods = super::network::range(self.pod_cidr()).filter(|_| self.has_real_vms())?;
-        Some(real_pod_range(Ipv4Net::new(pods.0, pods.1).ok()?).to_string())
+        let pods = Ipv4Net::new(pods.0, pods.1).ok()?;
+        // A network plugin of the user gives out addresses of the whole range.
+        let is_whole = self.kind_profile().is_some_and(|profile| profile.pools.values().all(|pool| pool.real));
+        Some(if is_whole { pods } else { real_pod_range(pods) }.to_string())
     }
 
     /// Refuses ranges that have addresses of real VMs, and a network that these cannot have.
     pub(crate) fn check_real_network(&self) -> ArmResult<()> {
-        if !self.has_network_plugin() {
+        if !self.has_network_plugin() && self.kind_profile().is_none() {
             let message =
                 "Real VMs always have the region's network plugin. Choose azure or kubenet, or simulated VMs.";
             return Err(ArmError::parameter("networkProfile.networkPlugin", message));

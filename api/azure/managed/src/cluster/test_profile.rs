@@ -27,6 +27,16 @@ impl Cluster {
         serde_json::from_str(self.envelope.get(PROFILE_FIELD)?.as_str()?).ok()
     }
 
+    /// Its profile, if it stands for a cluster of kind.
+    pub(crate) fn kind_profile(&self) -> Option<TestProfile> {
+        self.test_profile().filter(|profile| profile.kind_cluster.is_some())
+    }
+
+    /// Whether the region gives its Services of the type LoadBalancer an address.
+    pub(crate) fn has_load_balancers(&self) -> bool {
+        self.test_profile().and_then(|profile| profile.kind_cluster).is_none_or(|kind| kind.load_balancers)
+    }
+
     /// The profile is stored as a text, so that the searches for secrets and resource ids pass over it.
     pub(crate) fn set_test_profile(&mut self, profile: &TestProfile) {
         self.envelope.insert(PROFILE_FIELD.into(), json!(profile).to_string().into());

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_clusters::cluster::adoption::FoundNode;
+use kelson_clusters::kind::KindObjects;
 use kelson_clusters::profile::Profile;
 use kelson_clusters::region::{ControlPlane, Provider, ReviewService, host_failed};
 use kelson_objects::documents::PartialObjectMetadata;
@@ -20,10 +21,11 @@ use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::cluster::{
     AuthorizedRanges, Cluster, ClusterRecord, adoption, app_routing, node_guard, real_vms, safeguards, secrets_store,
 };
-use crate::error::ArmResult;
+use crate::error::{ArmError, ArmResult};
 use crate::health::Task;
 use crate::login::ClusterKey;
-use crate::pool::{NodeSpec, NodeVm, RealVmPlan};
+use crate::pool::{GATEWAY, NodeSpec, NodeVm, RealVmPlan};
+use crate::test_cluster::TestProfile;
 
 #[async_trait::async_trait]
 impl Provider<Cluster> for Region {
@@ -98,6 +100,9 @@ impl Provider<Cluster> for Region {
     async fn install_system_objects(&self, cluster: &Cluster, kubernetes: &Kubernetes) -> ArmResult<()> {
         if cluster.extensions.is_imported {
             return Ok(());
+        }
+        if let Some(profile) = cluster.kind_profile() {
+            return self.install_kind_objects(cluster, &profile, &kubernetes.client).await;
         }
         let mut installing = JoinSet::new();
         let mut objects = addons::objects(cluster);
@@ -200,6 +205,27 @@ impl Region {
     /// Whether a cluster has Entra ID login in effect. An earlier release stored the setting without any.
     pub(crate) fn has_entra(&self, cluster: &Cluster) -> bool {
         cluster.has_entra() && self.host.asks_for_reviews()
+    }
+
+    async fn install_kind_objects(&self, cluster: &Cluster, profile: &TestProfile, client: &Client) -> ArmResult<()> {
+        let credentials = self.host.internal_credentials(&cluster.uid);
+        let credentials = credentials.ok_or_else(|| ArmError::internal("the control plane does not run"))?;
+        let address = cluster.address();
+        let endpoint = match cluster.has_real_vms() {
+            true => format!("{GATEWAY}:443"),
+            false => format!("{}:{}", address.host, address.port),
+        };
+        let objects = KindObjects {
+            name: &cluster.name,
+            version: &cluster.target_version,
+            endpoint,
+            authority: STANDARD.encode(credentials.certificate_authority),
+            pod_cidr: cluster.pod_cidr(),
+            service_cidr: cluster.service_cidr(),
+            dns_address: cluster.network().dns_service_ip(),
+            profile,
+        };
+        objects.install(client).await
     }
 
     fn review_service(&self, cluster: &Cluster) -> ArmResult<ReviewService> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use kelson_clusters::kind;
 use kelson_clusters::plain::{ARCHITECTURE, Shape};
 use kelson_clusters::profile::Profile;
 
@@ -148,8 +149,14 @@ impl Region {
         let size = spec.size;
         let allocatable = cluster.capacity(record)?;
         let mut node = registration(&spec.name, &record.pool);
-        node.labels.insert("node.kubernetes.io/instance-type".into(), size.name.clone());
-        node.labels.insert("topology.kubernetes.io/region".into(), cluster.location.clone());
+        let provider_id = if cluster.is_like_kind() {
+            node.labels.clear();
+            kind::provider_prefix(&cluster.name) + &spec.name
+        } else {
+            node.labels.insert("node.kubernetes.io/instance-type".into(), size.name.clone());
+            node.labels.insert("topology.kubernetes.io/region".into(), cluster.location.clone());
+            format!("azure://{}", cluster.node_resource("Microsoft.Compute/virtualMachines", &spec.name))
+        };
         if !spec.zone.is_empty() {
             node.labels.insert("topology.kubernetes.io/zone".into(), format!("{}-{}", cluster.location, spec.zone));
         }
@@ -158,7 +165,7 @@ impl Region {
             node,
             created: spec.created,
             version: spec.version,
-            provider_id: format!("azure://{}", cluster.node_resource("Microsoft.Compute/virtualMachines", &spec.name)),
+            provider_id,
             vcpus: size.vcpus,
             memory_mib: size.memory_mib.into(),
             data_disks: size.data_disks,

@@ -144,11 +144,20 @@ pub struct SimulatedVm {
     /// Names and patterns of the unsafe sysctls that pods may set.
     #[serde(default)]
     pub allowed_sysctls: Vec<String>,
+    /// The start of its provider ID, if it belongs to no cloud.
+    #[serde(default)]
+    pub provider_prefix: Option<String>,
 }
 
 impl From<NodeSpec> for SimulatedVm {
     fn from(node: NodeSpec) -> SimulatedVm {
-        SimulatedVm { node, os_disk_gib: None, needs_network_plugin: false, allowed_sysctls: Vec::new() }
+        SimulatedVm {
+            node,
+            os_disk_gib: None,
+            needs_network_plugin: false,
+            allowed_sysctls: Vec::new(),
+            provider_prefix: None,
+        }
     }
 }
 
@@ -159,6 +168,7 @@ impl SimulatedVm {
             os_disk_gib: Some(pool.os_disk_size_gb).filter(|gib| *gib > 0),
             needs_network_plugin: !has_network_plugin,
             allowed_sysctls: allowed_sysctls(pool, profile),
+            provider_prefix: None,
         }
     }
 }

@@ -9,6 +9,7 @@ use super::{Fleet, now};
 use crate::cluster::kubernetes::{Kubernetes, Node};
 use crate::error::{ClusterError, ClusterResult};
 use crate::health::Task;
+use crate::kind;
 use crate::pool::{NodePhase, NodeSpec, NodeVm, SimulatedVm, zones};
 use crate::profile::{Profile, Stored};
 
@@ -65,9 +66,11 @@ impl<C: Stored> Fleet<C> {
             let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
             let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
             let profile = cluster.test_profile();
+            let provider_prefix = cluster.is_like_kind().then(|| kind::provider_prefix(cluster.name()));
             let simulated = specs.into_iter().filter_map(|spec| {
                 let record = cluster.pool(&spec.pool)?;
-                Some(SimulatedVm::new(spec, &record.pool, cluster.has_network_plugin(), profile.as_ref()))
+                let vm = SimulatedVm::new(spec, &record.pool, cluster.has_network_plugin(), profile.as_ref());
+                Some(SimulatedVm { provider_prefix: provider_prefix.clone(), ..vm })
             });
             let simulated: Vec<SimulatedVm> = simulated.collect();
             let plan = self.provider()?.real_vm_plan(&cluster, real);

@@ -6,14 +6,14 @@ use kelson_objects::core::Pod;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::pool::real::REAL_LABEL;
+use crate::pool::real::{POOL_LABEL, REAL_LABEL};
 use crate::text::matches;
 
 /// Label of all nodes of a cluster with a [`Placement`], with the value of [`node_kind`].
 pub const PLACEMENT_LABEL: &str = "kelson.dev/placement";
 /// A pod that requires one of these node labels has chosen the kind of its node.
-const DECIDING_LABELS: [&str; 5] =
-    [PLACEMENT_LABEL, REAL_LABEL, "agentpool", "kubernetes.azure.com/agentpool", "kubernetes.io/hostname"];
+const DECIDING_LABELS: [&str; 6] =
+    [PLACEMENT_LABEL, REAL_LABEL, POOL_LABEL, "agentpool", "kubernetes.azure.com/agentpool", "kubernetes.io/hostname"];
 
 pub fn node_kind(is_real: bool) -> &'static str {
     if is_real { "real" } else { "simulated" }

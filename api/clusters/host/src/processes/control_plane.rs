@@ -13,6 +13,7 @@ use kelson_bugfinder::time::Participant;
 use kelson_clusters::cluster::network::{Range, range};
 use kelson_clusters::cluster::version::Version;
 use kelson_clusters::cluster::{PROVISIONERS, Rotations};
+use kelson_clusters::kind::LOCAL_PATH_PROVISIONER;
 use kelson_clusters::logs::collector::Demand;
 use kelson_clusters::pool::GATEWAY;
 use kelson_clusters::region::{ControlPlane, ReviewService};
@@ -261,6 +262,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     });
     let advertised = advertised(settings.real_pod_cidr.is_some());
     config.advertise.set_ip(advertised);
+    config.resource_metrics &= settings.profile.serves_resource_metrics();
     config.egress_selector =
         settings.real_pod_cidr.as_ref().map(|_| ConfigFile::from_text(kelson_vm::egress_selector(&settings.folder)));
     if let Some(ipv6) = settings.profile.ipv6 {
@@ -295,7 +297,10 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         configured.cluster_cidrs = vec![pods.clone()];
         configured.cluster_cidrs.extend(settings.profile.ipv6.map(|ipv6| ipv6.pods.to_string()));
     }
-    configured.simulated_provisioners = PROVISIONERS.map(String::from).into();
+    configured.simulated_provisioners = match settings.profile.kind_cluster {
+        Some(_) => vec![LOCAL_PATH_PROVISIONER.into()],
+        None => PROVISIONERS.map(String::from).into(),
+    };
     let features = flagged.controller_features(gates);
     let run = move |token| kelson_controllers::run_with(controllers.clone(), configured.clone(), features, token);
     parts.clients.start("controllers", lead(elected, token.clone(), run));

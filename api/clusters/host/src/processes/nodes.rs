@@ -40,6 +40,8 @@ const START_POLL: Duration = Duration::from_millis(10);
 struct Vms {
     created: HashMap<String, (u64, Arc<NodeClass>)>,
     sizes: HashMap<String, &'static VmSize>,
+    /// The same for all VMs of a cluster. It lives as long as the process.
+    provider_prefix: Option<&'static str>,
 }
 
 /// `kelson cloud-nodes`: each line on its standard input lists all VMs. Runs until the input ends.
@@ -166,6 +168,8 @@ impl Vms {
             let mut options = VmOptions::default();
             options.os_disk_gib = vm.os_disk_gib;
             options.needs_network_plugin = vm.needs_network_plugin;
+            options.provider_prefix =
+                vm.provider_prefix.map(|prefix| *self.provider_prefix.get_or_insert_with(|| &*prefix.leak()));
             let size = self.size(&vm.node.size);
             let name = vm.node.name.clone();
             let zone = vm.node.zone.clone();

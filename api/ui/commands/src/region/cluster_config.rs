@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use kelson_clusters::plain::Shape;
-use kelson_clusters::test_cluster::{PoolProfile, TestProfile};
+use kelson_clusters::test_cluster::{KindProfile, PoolProfile, TestProfile};
 use kelson_common::text::closest;
 use kelson_kubectl::input;
 use kelson_objects::{Object, json_object};
@@ -99,6 +99,13 @@ struct TestPool {
     tags: Value,
 }
 
+/// A profile with all fields of the cluster file.
+fn example_profile() -> TestProfile {
+    let mut profile = TestProfile::default();
+    profile.kind_cluster = Some(KindProfile::default());
+    profile
+}
+
 /// A map of the file, from which one type after the other takes its fields.
 struct Section<'a> {
     fields: &'a mut Map<String, Value>,
@@ -114,8 +121,13 @@ impl<'a> Section<'a> {
     }
 
     fn take<T: Default + Serialize + DeserializeOwned>(&mut self) -> Result<T> {
+        self.take_like(&T::default())
+    }
+
+    /// Takes the fields that `example` is written with.
+    fn take_like<T: Serialize + DeserializeOwned>(&mut self, example: &T) -> Result<T> {
         let mut taken = Map::new();
-        for name in json!(T::default()).as_object().into_iter().flat_map(Map::keys) {
+        for name in json!(example).as_object().into_iter().flat_map(Map::keys) {
             if self.known.contains(name) {
                 continue;
             }
@@ -156,7 +168,7 @@ impl ClusterConfig {
     pub fn from_value(mut file: Value, folder: &Path) -> Result<ClusterConfig> {
         let fields = file.as_object_mut().context("it is not a map")?;
         let mut section = Section::new(fields, String::new(), &CLUSTER_FIELDS);
-        let mut profile: TestProfile = section.take()?;
+        let mut profile = section.take_like(&example_profile())?;
         let mut setup: ClusterSetup = section.take()?;
         section.refuse_unknown()?;
 
@@ -211,8 +223,11 @@ impl ClusterConfig {
         let setup = &self.setup;
         let properties = TestProperties::of_mut(cluster.properties_mut().json_mut());
         let policy = setup.network_policy.then_some("calico");
-        *properties.network_profile_mut() =
-            json!({"podCidr": setup.pod_cidr, "serviceCidr": setup.service_cidr, "networkPolicy": policy});
+        let plugin = self.kind().disable_default_cni.then_some("none");
+        *properties.network_profile_mut() = json!({
+            "podCidr": setup.pod_cidr, "serviceCidr": setup.service_cidr, "networkPolicy": policy,
+            "networkPlugin": plugin,
+        });
         if !self.names_kinds && !self.profile.has_real_nodes() {
             return Ok(cluster.into());
         }
@@ -233,6 +248,11 @@ impl ClusterConfig {
         Ok(cluster.into())
     }
 
+    /// The settings of `kindCluster`, or their defaults.
+    fn kind(&self) -> KindProfile {
+        self.profile.kind_cluster.clone().unwrap_or_default()
+    }
+
     fn check(&self) -> Result<()> {
         let profile = &self.profile;
         for (at, entry) in self.file.pools.iter().enumerate() {
@@ -251,7 +271,18 @@ impl ClusterConfig {
             _ => {}
         }
         ensure!(has_simulated || self.setup.simulation.is_none(), "simulation needs a simulated pool");
+
+        let kind = self.kind();
+        ensure!(
+            !(kind.disable_default_cni && self.setup.network_policy),
+            "with disableDefaultCNI your network plugin enforces NetworkPolicies: remove networkPolicy"
+        );
+        ensure!(
+            !kind.disable_kube_proxy || (profile.kube_proxy_mode.is_none() && profile.kube_proxy_config.is_empty()),
+            "kube-proxy is disabled: remove its mode and its configuration"
+        );
         let fields = [
+            ("kindCluster.dnsSearch", kind.dns_search.is_some()),
             ("images", !self.setup.images.is_empty()),
             ("programDirs", !profile.program_dirs.is_empty()),
             ("registryMirrors", !profile.registry_mirrors.is_empty()),
@@ -299,7 +330,12 @@ mod tests {
         for example in manual.split("```yaml").skip(1) {
             read(example.split("```").next().unwrap()).unwrap().document().unwrap();
         }
-        for fields in [json!(TestProfile::default()), json!(PoolProfile::default()), json!(ClusterSetup::default())] {
+        for fields in [
+            json!(example_profile()),
+            json!(KindProfile::default()),
+            json!(PoolProfile::default()),
+            json!(ClusterSetup::default()),
+        ] {
             for name in fields.as_object().unwrap().keys() {
                 assert!(manual.contains(&format!("`{name}`")), "{name}");
             }
@@ -317,6 +353,13 @@ mod tests {
         assert_eq!(config.profile.pools["nodepool1"].mounts[0].host_path, Path::new("/project/data"));
         assert_eq!(config.profile.api_server_flags.pairs(), ["a=1", "a=b", "c=true"]);
         assert_eq!(TestProfile::deserialize(json!(config.profile)).unwrap(), config.profile);
+    }
+
+    #[test]
+    fn a_field_without_a_value_has_its_default() {
+        let empty = read("manifests:\nfeatureGates:\npools:\n- labels:\n  taints:\n  zones:\n  mounts:\n").unwrap();
+        assert_eq!(empty.document().unwrap(), read("pools:").unwrap().document().unwrap());
+        assert!(format!("{:#}", read("pools:\n- label:").unwrap_err()).contains("did you mean labels?"));
     }
 
     #[test]
@@ -339,6 +382,9 @@ mod tests {
             ("ipv6: {}", "ipv6 is for real nodes"),
             ("ipv6: {podCidr: 10.0.0.0/8}", "must be an IPv6 range"),
             ("ipv6: {serviceCidr: 'fd00:10:244:1::/112'}", "overlaps"),
+            ("kindCluster: {dnsSearch: []}", "dnsSearch is for real nodes"),
+            ("{kindCluster: {disableDefaultCNI: true}, networkPolicy: true}", "remove networkPolicy"),
+            ("{kindCluster: {disableKubeProxy: true}, kubeProxyMode: nftables}", "kube-proxy is disabled"),
             ("images: [a.tar]", "images is for real nodes"),
             ("apiServerFlags: {--v: 1}", "without leading dashes"),
             ("apiServerFlags: {v: {}}", "apiServerFlags: v must be a text"),

@@ -9,7 +9,7 @@ use kelson_clusters::plain::GPUS_FIELD;
 use kelson_common::yaml;
 use kelson_kubectl::input;
 use kelson_objects::azure::AgentPoolProfile;
-use kelson_objects::{List, Object, json_object};
+use kelson_objects::{List, Object, json_object, null_default};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -25,8 +25,10 @@ pub struct ClusterFile {
     pub location: Option<String>,
     pub tier: Option<Tier>,
     /// The first one is the system pool.
+    #[serde(deserialize_with = "null_default")]
     pub pools: Vec<PoolEntry>,
     /// Files and folders with objects, in the order in which they are applied.
+    #[serde(deserialize_with = "null_default")]
     pub manifests: Vec<PathBuf>,
 }
 
@@ -47,9 +49,12 @@ pub struct PoolEntry {
     /// GPUs of each node. Without a size, the smallest one with so many is chosen.
     pub gpus: Option<u32>,
     /// Numbers or their text.
+    #[serde(deserialize_with = "null_default")]
     pub zones: Vec<Value>,
+    #[serde(deserialize_with = "null_default")]
     pub labels: BTreeMap<String, String>,
     /// `key=value:Effect`.
+    #[serde(deserialize_with = "null_default")]
     pub taints: Vec<String>,
     pub max_pods: Option<u32>,
     /// Bounds of the autoscaler, which `max_nodes` turns on.

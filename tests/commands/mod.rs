@@ -6,11 +6,13 @@ mod check;
 mod cluster_file;
 mod clusters;
 mod dev;
+mod docker;
 mod envtest;
 mod forward_proxy;
 mod help;
 mod image;
 mod kind;
+mod kind_contents;
 mod plain_nodes;
 mod run;
 mod self_managed;
@@ -72,6 +74,8 @@ impl User {
         let mut command = Command::new(program.as_ref());
         command.env_clear().env("HOME", self.path("home")).env("TMPDIR", self.path("home"));
         command.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.path("installed/bin").display()));
+        // No test downloads from the makers.
+        command.env("KELSON_PROGRAM_MIRROR", self.path("mirror"));
         command.current_dir(self.folder.path());
         command
     }

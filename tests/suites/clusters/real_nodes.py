@@ -20,7 +20,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from clusters.real_nodes_contents import check_contents
 from clusters.real_nodes_kind import check_kind
+from clusters.real_nodes_network import check_shared_network
 from clusters.real_nodes_user import User, argument_parser, isolated_user, processes, say
 from clusters.real_nodes_webhooks import webhooks
 from clusters.real_vms_region import IMAGE, fetch, output, until
@@ -259,6 +261,16 @@ def kind(user: User) -> None:
         check_kind(user)
 
 
+def contents(user: User) -> None:
+    with leaving_nothing(user):
+        check_contents(user)
+
+
+def network(user: User) -> None:
+    with leaving_nothing(user):
+        check_shared_network(user)
+
+
 def failures(user: User) -> None:
     say("a creation that fails says why, and leaves nothing")
     command = ["unshare", "--map-user=1000", user.options.kelson, "cluster", "create", "a", "--real"]
@@ -344,7 +356,7 @@ def measure(user: User, runs: int) -> None:
 
 
 def main() -> None:
-    steps = {step.__name__: step for step in (features, webhooks, kind, failures, kills)}
+    steps = {step.__name__: step for step in (features, webhooks, kind, contents, network, failures, kills)}
     parser = argument_parser(__doc__)
     parser.add_argument("--only", nargs="+", choices=steps, default=steps, help="the steps to run")
     parser.add_argument("--seeds", type=int, default=8, help="kills at random times of a creation")

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use kelson_clusters::test_cluster::{PoolProfile, StoreProfile};
+use kelson_clusters::test_cluster::{KindProfile, PoolProfile, StoreProfile};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -34,6 +34,7 @@ pub struct TranslatedFile {
     pub kube_proxy_mode: Option<String>,
     pub kube_proxy_config: Map<String, Value>,
     pub registry_mirrors: BTreeMap<String, Vec<String>>,
+    pub kind_cluster: KindProfile,
     pub pools: Vec<TranslatedPool>,
 }
 
@@ -42,6 +43,8 @@ pub struct TranslatedFile {
 pub struct TranslatedPool {
     pub name: String,
     pub nodes: u32,
+    #[serde(rename = "vmSize")]
+    pub vm_size: String,
     pub labels: BTreeMap<String, String>,
     pub taints: Vec<String>,
     #[serde(rename = "maxPods")]

@@ -72,12 +72,10 @@ fn reachable(registry: &str, endpoint: &str) -> Result<String, &'static str> {
     if is_local(host) && url.port_u16().is_some_and(|port| NODE_PORTS.contains(&port)) {
         return Err("localhost is the machine here: map the node port to a hostPort below 30000, and name that");
     }
-    if is_local(host) || host.contains(['.', ':']) {
-        return Ok(if url.scheme().is_some() { endpoint.into() } else { format!("{scheme}://{endpoint}") });
+    // A host without a period is a container. A registry called localhost:PORT is that container's published port.
+    let is_container = !is_local(host) && !host.contains(['.', ':']);
+    if is_container && registry.split_once(':').is_some_and(|(name, _)| is_local(name)) {
+        return Ok(format!("{scheme}://{registry}{}", url.path().trim_end_matches('/')));
     }
-    // The host is a container in Docker's network. A registry called localhost:PORT is that container's published port.
-    match registry.split_once(':') {
-        Some((name, _)) if is_local(name) => Ok(format!("{scheme}://{registry}{}", url.path().trim_end_matches('/'))),
-        _ => Err("nodes are not in Docker's network: publish the registry's port, and write http://localhost:PORT"),
-    }
+    Ok(if url.scheme().is_some() { endpoint.into() } else { format!("{scheme}://{endpoint}") })
 }

@@ -17,6 +17,8 @@ use crate::kind::config::ExtraMount;
 
 /// Flags that ask for what the control plane always does.
 const GIVEN: [&str; 1] = ["apiServer.extraArgs.enable-aggregator-routing=true"];
+/// Projects open these ports for a Prometheus that their tests seldom read.
+const NO_METRICS_PORT: &str = "the control plane has no pods, and only the API server has a port with metrics";
 /// The highest `v` for which the components log what they always do in a test cluster.
 const USUAL_VERBOSITY: u32 = 3;
 
@@ -64,6 +66,7 @@ impl ControlPlane<'_> {
                 "quota-backend-bytes" => {
                     store.get_or_insert_default().quota_backend_bytes = value.parse().with_context(invalid)?
                 }
+                "listen-metrics-urls" => self.refusals.warn(&setting, NO_METRICS_PORT),
                 _ => self.refusals.add(&setting, "the store takes only unsafe-no-fsync and quota-backend-bytes"),
             }
         }
@@ -75,7 +78,7 @@ impl ControlPlane<'_> {
         let mut flags = Flags::new();
         for (name, value) in self.document.take_flags(&format!("/{component}/extraArgs"))? {
             let setting = format!("{component}.extraArgs.{name}");
-            if let Some(reason) = fixed_pace(component, &name) {
+            if let Some(reason) = without_effect(component, &name) {
                 self.refusals.warn(&setting, reason);
                 continue;
             }
@@ -156,10 +159,11 @@ impl ControlPlane<'_> {
     }
 }
 
-/// What holds in place of a flag with which projects make Kubernetes' components faster.
-fn fixed_pace(component: &str, flag: &str) -> Option<&'static str> {
+/// What holds in place of a flag with which projects make Kubernetes' components faster, or expose their metrics.
+fn without_effect(component: &str, flag: &str) -> Option<&'static str> {
     match (component, flag) {
         ("controllerManager" | "scheduler", "kube-api-qps" | "kube-api-burst") => Some("requests have no rate limit"),
+        ("controllerManager" | "scheduler", "bind-address") => Some(NO_METRICS_PORT),
         ("controllerManager", "namespace-sync-period") => Some("a terminating namespace is checked within 15 s"),
         _ => None,
     }

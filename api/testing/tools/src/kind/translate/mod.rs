@@ -7,14 +7,13 @@ mod cluster_file;
 mod containerd;
 mod control_plane;
 mod document;
+mod image;
 mod networking;
 mod node;
 mod patching;
 mod refusals;
 #[cfg(test)]
 mod tests;
-
-use std::collections::BTreeSet;
 
 use anyhow::{Context, Result};
 use kelson_programs::envtest::version::Version;
@@ -33,7 +32,7 @@ pub fn translate(name: &str, config: &KindConfig, is_real: bool, refusals: &mut 
     let mut control_planes = (0..config.nodes.len()).filter(|node| config.nodes[*node].role() == CONTROL_PLANE);
     let first = control_planes.next().context("must have at least one control-plane node")?;
     // Real nodes have the version of their kubelet by default.
-    let version = version(config, refusals).or_else(|| (!is_real).then(Version::newest));
+    let version = image::version(config, refusals).or_else(|| (!is_real).then(Version::newest));
     let documents = KubeadmDocuments::new(config, KubeadmVersion::of(version.unwrap_or_else(Version::newest).minor))?;
     documents.warn_of_ineffective(first, refusals)?;
 
@@ -66,25 +65,4 @@ pub fn translate(name: &str, config: &KindConfig, is_real: bool, refusals: &mut 
         file.pools.push(translation.translate(name, pool).with_context(|| format!("node {index}"))?);
     }
     Ok(file)
-}
-
-/// The version in the tags of the nodes' images.
-fn version(config: &KindConfig, refusals: &mut Refusals) -> Option<Version> {
-    let mut versions = BTreeSet::new();
-    for image in config.nodes.iter().filter_map(|node| node.image.as_deref()) {
-        let tagged = image.split_once('@').map_or(image, |(tagged, _)| tagged);
-        let (repository, tag) = tagged.rsplit_once(':').unwrap_or((tagged, ""));
-        let version = Version::parse(tag.trim_start_matches('v')).filter(|version| version.is_served());
-        if !repository.ends_with("kindest/node") {
-            refusals
-                .add("image", format!("nodes do not boot from {tagged}: use kindest/node, and extraMounts for files"));
-        } else if version.is_none() {
-            refusals.add("image", format!("{tagged} needs the tag of a version from {}", Version::served_range()));
-        }
-        versions.extend(version);
-    }
-    if versions.len() > 1 {
-        refusals.add("image", "all nodes have one version: choose it with --image");
-    }
-    versions.pop_last()
 }

@@ -36,12 +36,14 @@ pub fn translate(
         Some(IpAddr::V4(address)) => file.api_server_address = Some(address),
         Some(IpAddr::V6(_)) => refusals.add("networking.apiServerAddress", "choose an IPv4 address"),
     }
+
     if networking.disable_default_cni {
-        let reason = "nodes always have Kelson's pod network, which enforces NetworkPolicies: install no other";
-        refusals.add("networking.disableDefaultCNI", reason);
+        file.kind_cluster.disable_default_cni = true;
+        file.network_policy = false;
     }
-    if networking.dns_search.is_some() {
-        refusals.add("networking.dnsSearch", "nodes have the machine's resolv.conf: use dnsConfig in the pods");
+    match &networking.dns_search {
+        Some(_) if !is_real => refusals.add("networking.dnsSearch", NEEDS_REAL_NODES),
+        domains => file.kind_cluster.dns_search.clone_from(domains),
     }
     Ok(())
 }
@@ -55,9 +57,16 @@ pub fn translate_proxy(
     let mode: Option<String> = document.take("/mode")?;
     match mode.as_deref() {
         None | Some("") => {}
+        Some("none") => {
+            file.kind_cluster.disable_kube_proxy = true;
+            if document.0.as_object().is_some_and(|fields| !fields.values().all(Value::is_null)) {
+                refusals.warn(KUBE_PROXY, "the mode is none, so there is no kube-proxy");
+            }
+            return Ok(());
+        }
         Some(_) if !is_real => refusals.add("networking.kubeProxyMode", NEEDS_REAL_NODES),
         Some("iptables" | "nftables") => file.kube_proxy_mode = mode,
-        Some(_) => refusals.add("networking.kubeProxyMode", "the modes are iptables and nftables"),
+        Some(_) => refusals.add("networking.kubeProxyMode", "the modes are iptables, nftables and none"),
     }
     if !is_real {
         refusals.add_remaining(KUBE_PROXY, &document.0, NEEDS_REAL_NODES);
@@ -70,6 +79,13 @@ pub fn translate_proxy(
             Ok(()) => drop(file.kube_proxy_config.insert(name, value)),
             Err(reason) => refusals.add(&format!("{KUBE_PROXY}.{name}"), reason),
         }
+    }
+
+    if file.kind_cluster.disable_default_cni {
+        // The user's plugin has no known bridge, and may give pods addresses outside of the range of their Node.
+        let ranges: Vec<&str> = file.pod_cidr.iter().chain(file.ipv6.get("podCidr")).map(String::as_str).collect();
+        file.kube_proxy_config.entry("clusterCIDR").or_insert_with(|| ranges.join(",").into());
+        file.kube_proxy_config.entry("detectLocalMode").or_insert_with(|| "ClusterCIDR".into());
     }
     Ok(())
 }

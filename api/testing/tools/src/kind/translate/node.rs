@@ -3,6 +3,8 @@
 use std::net::{IpAddr, TcpListener, UdpSocket};
 
 use anyhow::{Context, Result};
+use kelson_clusters::kind::machine_shape;
+use kelson_clusters::plain::Shape;
 use kelson_clusters::test_cluster::PoolProfile;
 use kelson_node::ProgramOverrides;
 use serde::Deserialize;
@@ -14,6 +16,8 @@ use super::refusals::Refusals;
 use crate::kind::config::{CONTROL_PLANE, KindNode};
 
 const ROLE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// kubeadm gives it to control-plane nodes, and kind takes it from the only node of a cluster.
+const NO_BALANCER_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 /// The kubelet's default.
 const MAX_PODS: u32 = 110;
 pub const NEEDS_REAL_NODES: &str = "simulated nodes do not have it: unset KELSON_KIND_NODES";
@@ -44,9 +48,11 @@ impl NodeTranslation<'_> {
         let mut pool = TranslatedPool { name, nodes: 1, taints: self.taints()?, ..TranslatedPool::default() };
         pool.profile.node_name = chosen.or(Some(format!("{cluster}-{}", pool.name)));
         pool.profile.real = self.is_real;
+        pool.vm_size = self.shape().to_string();
         pool.max_pods = self.kubelet.take::<Option<u32>>("/maxPods")?.unwrap_or(MAX_PODS);
         if self.node.role() == CONTROL_PLANE {
             pool.labels.insert(ROLE_LABEL.into(), String::new());
+            pool.labels.extend((!self.is_alone).then(|| (NO_BALANCER_LABEL.into(), String::new())));
         }
 
         self.add_kubelet_flags(&mut pool)?;
@@ -65,6 +71,11 @@ impl NodeTranslation<'_> {
         let reason = "this field of InitConfiguration or JoinConfiguration has no counterpart";
         self.refusals.add_remaining("", &self.registration.0, reason);
         Ok(pool)
+    }
+
+    fn shape(&self) -> Shape {
+        let read = |file: &str| std::fs::read_to_string(file).unwrap_or_default();
+        if self.is_real { machine_shape(&read("/proc/cpuinfo"), &read("/proc/meminfo")) } else { Shape::DEFAULT }
     }
 
     fn taints(&mut self) -> Result<Vec<String>> {
@@ -124,7 +135,10 @@ impl NodeTranslation<'_> {
             if !self.is_real {
                 self.refusals.add("extraPortMappings", NEEDS_REAL_NODES);
             } else if protocol == "SCTP" {
-                self.refusals.add("extraPortMappings.protocol", "SCTP is not mapped: use a LoadBalancer Service");
+                self.refusals.add(
+                    "extraPortMappings.protocol",
+                    "SCTP is not mapped: call the node port at the address of the node",
+                );
             } else {
                 let port =
                     if mapping.host_port > 0 { mapping.host_port } else { free_port(address, &protocol)?.into() };

@@ -111,6 +111,28 @@ fn a_file_becomes_a_cluster_file() {
 }
 
 #[test]
+fn a_file_can_bring_its_own_network() {
+    let file = translated("networking: {disableDefaultCNI: true, dnsSearch: [], podSubnet: 10.9.0.0/16}", "").unwrap();
+    assert_eq!(file["kindCluster"]["disableDefaultCNI"], true);
+    assert_eq!(file["kindCluster"]["dnsSearch"], json!([]));
+    assert_eq!(file["networkPolicy"], false);
+    assert_eq!(file["kubeProxyConfig"], json!({"clusterCIDR": "10.9.0.0/16", "detectLocalMode": "ClusterCIDR"}));
+
+    let file = translated("networking: {disableDefaultCNI: true, kubeProxyMode: none}", "").unwrap();
+    assert_eq!(file["kindCluster"]["disableKubeProxy"], true);
+    assert_eq!((file.get("kubeProxyMode"), file.get("kubeProxyConfig")), (None, None));
+}
+
+#[test]
+fn a_published_digest_stands_for_its_version() {
+    let digest = "sha256:ce977ae6d65918d0b58a5f8b5e940429c2ce42fa3a5619ec2bbc60b949c0ac95";
+    for repository in ["docker.io/kindest/node", "mirror.test:5000/kindest/node"] {
+        let file = translated(&format!("nodes: [image: '{repository}@{digest}']"), "").unwrap();
+        assert_eq!(file["kubernetesVersion"], "1.35.5");
+    }
+}
+
+#[test]
 fn the_version_of_kubernetes_chooses_among_the_patches() {
     let patch = |version: &str, flags: Value| json!({"kind": INIT, "apiVersion": version, "nodeRegistration": {"kubeletExtraArgs": flags}});
     let all = patches(&[
@@ -130,12 +152,11 @@ fn a_refusal_names_the_setting_and_the_variable_leaves_it_out() {
     let containerd = |line: &str| format!("containerdConfigPatches: ['plugins.\"io.containerd.grpc.v1.cri\".{line}']");
     for (body, setting) in [
         ("networking: {ipFamily: ipv6}", "networking.ipFamily"),
-        ("networking: {disableDefaultCNI: true}", "networking.disableDefaultCNI"),
         ("networking: {kubeProxyMode: ipvs}", "networking.kubeProxyMode"),
-        ("networking: {dnsSearch: []}", "networking.dnsSearch"),
         ("networking: {apiServerAddress: '::1'}", "networking.apiServerAddress"),
         ("nodes: [image: 'kindest/node:v1.29.0']", "image"),
         ("nodes: [image: own]", "image"),
+        ("nodes: [image: 'kindest/node@sha256:0']", "image"),
         ("nodes: [extraPortMappings: [{containerPort: 1, protocol: SCTP}]]", "extraPortMappings.protocol"),
         ("runtimeConfig: {batch/v2alpha1: true}", "runtimeConfig.batch/v2alpha1"),
         (&cluster("apiServer: {extraArgs: {audit-policy-file: a}}"), "apiServer.extraArgs.audit-policy-file"),
@@ -145,9 +166,12 @@ fn a_refusal_names_the_setting_and_the_variable_leaves_it_out() {
             "KubeProxyConfiguration.hostnameOverride",
         ),
         (&cluster("apiServer: {extraArgs: {audit-log-path: /var/log/a}}"), "apiServer.extraArgs.audit-log-path"),
-        (&cluster("scheduler: {extraArgs: {bind-address: 0.0.0.0}}"), "scheduler.extraArgs.bind-address"),
+        (&cluster("scheduler: {extraArgs: {secure-port: 1234}}"), "scheduler.extraArgs.secure-port"),
         (&cluster("etcd: {local: {extraArgs: {wal-dir: a}}}"), "etcd.local.extraArgs.wal-dir"),
-        (&containerd("registry.mirrors.hub.endpoint = [\"http://cache\"]"), "containerd.registry.mirrors.hub"),
+        (
+            &containerd("registry.mirrors.hub.endpoint = [\"http://localhost:30000\"]"),
+            "containerd.registry.mirrors.hub",
+        ),
         (
             &containerd("registry.configs.hub.auth.password = \"hunter2\""),
             "containerd.registry.configs.hub.auth.password",
@@ -164,10 +188,12 @@ fn a_refusal_names_the_setting_and_the_variable_leaves_it_out() {
 fn a_patch_that_kind_drops_and_a_flag_for_the_pace_give_a_warning() {
     let older = json!({"kind": CLUSTER, "apiVersion": "kubeadm.k8s.io/v1beta2", "apiServer": {"certSANs": ["a"]}});
     let faster = json!({"kind": CLUSTER, "scheduler": {"extraArgs": {"kube-api-qps": "500"}}});
+    let exposed = json!({"kind": CLUSTER, "controllerManager": {"extraArgs": {"bind-address": "0.0.0.0"}}});
     for (body, setting) in [
         ("nodes: [kubeadmConfigPatches: ['kind: JoinConfiguration']]", "nodes.0.JoinConfiguration"),
         (&patches(&[older]), "kubeadmConfigPatches.ClusterConfiguration"),
         (&patches(&[faster]), "scheduler.extraArgs.kube-api-qps"),
+        (&patches(&[exposed]), "controllerManager.extraArgs.bind-address"),
     ] {
         let mut file = translated(body, "").unwrap();
         let warnings = std::mem::replace(&mut file["warnings"], json!([]));

@@ -7,14 +7,15 @@ pub mod root;
 mod root_folder;
 
 use std::path::Path;
+use std::process::Command;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use container_logs::ContainerLogs;
-use kelson_clusters::pool::RealVm;
+use kelson_clusters::pool::{GATEWAY, RealVm};
 use kelson_clusters::test_cluster::{Ipv6Ranges, KindProfile};
-use kelson_node::{KUBELET_ROOT, PodNetwork, ProgramOverrides, RealNode};
+use kelson_node::{KUBELET_ROOT, NodePrograms, PodNetwork, ProgramOverrides, RealNode};
 use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
@@ -62,7 +63,7 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
     // Its disk is the machine's, which the kubelet cannot free.
     node.settings.frees_disk = false;
     match &settings.profile.kind_cluster {
-        Some(kind) => configure_as_kind(&mut node, kind),
+        Some(kind) => configure_as_kind(&mut node, kind)?,
         None => drop(node.settings.kubelet.insert("kubeReserved".into(), reserved(vm))),
     }
     node.settings.kubelet.insert("providerID".into(), vm.provider_id.clone().into());
@@ -71,7 +72,7 @@ fn prepare(settings: &BootSettings) -> Result<(RealNode, impl Future<Output = ()
 }
 
 /// A node of kind has static pods, and its kubelet neither reserves resources nor evicts pods.
-fn configure_as_kind(node: &mut RealNode, kind: &KindProfile) {
+fn configure_as_kind(node: &mut RealNode, kind: &KindProfile) -> Result<()> {
     let settings = &mut node.settings;
     let thresholds = json!({"imagefs.available": "0%", "nodefs.available": "0%", "nodefs.inodesFree": "0%"});
     settings.kubelet.insert("evictionHard".into(), thresholds);
@@ -79,7 +80,19 @@ fn configure_as_kind(node: &mut RealNode, kind: &KindProfile) {
     settings.features.proxy = !kind.disable_kube_proxy;
     if kind.disable_default_cni {
         settings.features.network = PodNetwork::External;
+        masquerade_to_router(&node.programs)?;
     }
+    Ok(())
+}
+
+/// Lets each pod reach the API server and the name server. The router has routes only to the ranges of the Nodes, and
+/// the user's network plugin may give out other addresses.
+fn masquerade_to_router(programs: &NodePrograms) -> Result<()> {
+    let rule = format!("--wait -t nat -A POSTROUTING -d {GATEWAY}/32 -j MASQUERADE");
+    let mut command = Command::new(programs.path("iptables"));
+    let output = command.args(rule.split(' ')).output().context("cannot start iptables")?;
+    ensure!(output.status.success(), "iptables {rule}: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
 }
 
 /// The user's fields of the kubelet's configuration. A gate of the pool has priority over that of the cluster.

@@ -27,6 +27,9 @@ pub enum VmCommand {
     /// One VM: started by its supervisor.
     #[command(hide = true)]
     Boot,
+    /// A step that needs root: started by `kelson cluster exec` and `docker`.
+    #[command(hide = true)]
+    Step { step: String },
 }
 
 #[derive(Args)]
@@ -54,5 +57,6 @@ pub async fn run(command: VmCommand) -> Result<()> {
         }
         VmCommand::Supervise { folder } => kelson_vm::supervise(&folder, shutdown::token()?).await,
         VmCommand::Boot => kelson_vm::boot().await,
+        VmCommand::Step { step } => std::process::exit(kelson_vm::RootStep::run(&step).await?.into()),
     }
 }

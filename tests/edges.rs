@@ -113,6 +113,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kelson-programs",
             "kelson-raft",
             "kelson-schema",
+            "kelson-vm",
             "kelson-wire",
         ],
     ),

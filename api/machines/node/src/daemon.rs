@@ -31,6 +31,9 @@ const FAILED: Duration = Duration::from_secs(4);
 const MAX_LOG: u64 = 64 << 20;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Time between two looks at the file that keeps a program stopped.
+const HOLD_INTERVAL: Duration = Duration::from_millis(100);
+
 type Start = Box<dyn FnOnce() + Send>;
 
 /// The thread that starts programs. The kernel ends a program with the thread that started it, and tokio ends idle
@@ -66,19 +69,39 @@ impl Daemon {
 
     /// Runs the program until `stop`, and then ends it.
     ///
+    /// Beside the log, `NAME.pid` has the id of the running process, and the program is not started while
+    /// `NAME.stopped` exists. `systemctl` in the node of a test cluster uses these files.
+    ///
     /// # Errors
     /// The program cannot be started at all, or its log cannot be written.
     pub async fn run(self, stop: CancellationToken) -> Result<()> {
         let name = self.program.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut pause = BACKOFF.0;
+        let hold = self.log.with_extension("stopped");
+        let id_file = self.log.with_extension("pid");
         loop {
+            while hold.exists() {
+                if stop.run_until_cancelled(tokio::time::sleep(HOLD_INTERVAL)).await.is_none() {
+                    return Ok(());
+                }
+            }
             let started = Instant::now();
             let mut child = self.start().await?;
+            // A full disk must not end the node.
+            let _ = child.id().map(|id| std::fs::write(&id_file, id.to_string()));
             let status = tokio::select! {
-                status = child.wait() => status?,
+                status = child.wait() => Some(status?),
                 never = bound_log(&self.log) => match never {},
-                () = stop.cancelled() => return end(&name, child).await,
+                () = stop.cancelled() => None,
             };
+            // The file's writer may remove it as soon as the id is gone.
+            let is_held = hold.exists();
+            let _ = std::fs::remove_file(&id_file);
+            let Some(status) = status else { return end(&name, child).await };
+            if is_held {
+                continue;
+            }
+
             let reason = describe(status) + &last_error(&self.log);
             tracing::warn!("{name} ended with {reason}; it is started again");
             pause = if started.elapsed() > STABLE { BACKOFF.0 } else { (pause * 2).min(BACKOFF.1) };

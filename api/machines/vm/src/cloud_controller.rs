@@ -47,7 +47,7 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
     }
     let mut reported = String::new();
     loop {
-        let plan = RouterPlan::new(router.pods, &nodes.all(), &services.all(), &slices.all());
+        let plan = RouterPlan::new(router.subnet(), router.pods, &nodes.all(), &services.all(), &slices.all());
         let router = router.clone();
         let mut applied = applied.clone().lock_owned().await;
         // In a task of its own, so that `applied` stays true when this future is dropped.

@@ -61,6 +61,11 @@ impl ClusterFolder {
         self.vms().join("claims.json")
     }
 
+    /// It exists while the cluster may be in the network `kind`.
+    pub fn network_claim(&self) -> PathBuf {
+        self.vms().join("shared-network")
+    }
+
     /// The tunnels of other machines.
     pub fn machines(&self) -> PathBuf {
         self.vms().join("machines.json")

@@ -7,6 +7,7 @@
 //! | a supervisor | [`supervise`] | router, load balancers and sandboxes of a cluster; outlasts a killed region |
 //! | a VM | [`boot`] | makes its root file system, and runs the node with its disk driver and its log reader |
 //! | a command | [`RealNodes`] | loads images into the VMs, and reads their logs |
+//! | a step of a command | [`RootStep`] | runs a program in a VM, or changes the [`KindNetwork`], as root |
 //! | another machine | [`join`] | a tunnel into the subnet of the VMs, and a node |
 //!
 //! Errors are messages for the machine's administrator; no caller inspects them.
@@ -20,11 +21,14 @@ mod join;
 mod machines;
 mod mirrors;
 mod network;
+mod node_command;
 mod nodes;
+mod overlay;
 mod profile;
 mod registration;
 mod remains;
 mod requirements;
+mod root_step;
 mod sandbox;
 mod settings;
 mod supervisor;
@@ -33,9 +37,12 @@ mod syscall;
 
 pub use guest::boot;
 pub use join::join;
-pub use network::proxy::egress_selector;
+pub use network::members::{KindNetwork, MemberRecord, MemberRole, NetworkMember};
+pub use network::proxy::{NODE_API_PORT, egress_selector};
+pub use node_command::NodeCommand;
 pub use nodes::{LoadedImages, RealNodes};
 pub use profile::{check_profile, check_sockets};
+pub use root_step::RootStep;
 pub use settings::VmImage;
 pub use supervisor::supervise;
 pub use supervisors::Supervisors;

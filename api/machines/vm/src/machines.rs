@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use kelson_clusters::pool::{NodeRegistration, PoolMachine};
 use kelson_common::file::replace_private;
 use kelson_node::credentials::{create_node_token, delete_node_tokens};
@@ -80,6 +80,10 @@ impl Machines {
 
     /// Makes these the machines. `bootstrap` lacks the token and the address.
     pub async fn apply(&mut self, wanted: &[PoolMachine], client: &Client, bootstrap: &Bootstrap) -> Result<()> {
+        ensure!(
+            wanted.is_empty() || !self.router.is_shared(),
+            "other machines cannot join a cluster of `kelson kind`: use `kelson cluster create --real`"
+        );
         for (name, tunnel) in self.tunnels.clone() {
             if !wanted.iter().any(|machine| machine.node.name == name && machine.address == *tunnel.peer.ip()) {
                 self.remove(&name, tunnel, client).await.with_context(|| format!("the machine {name} stays"))?;

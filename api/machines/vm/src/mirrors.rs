@@ -23,7 +23,7 @@ pub fn check(registry: &str, mirrors: &[String]) -> Result<()> {
 
         let address = url.host().and_then(|host| host.parse::<Ipv4Addr>().ok());
         let is_closed = address.is_some_and(|address| !address.is_loopback() && UdpSocket::bind((address, 0)).is_ok());
-        ensure!(!is_closed, "nodes do not reach {mirror}: name this machine as localhost");
+        ensure!(!is_closed, "{mirror} is on this machine: name it as localhost, which nodes of each cluster reach");
     }
     Ok(())
 }
@@ -45,14 +45,15 @@ pub fn hosts_file(mirrors: &[String]) -> String {
 
 /// The addresses of the mirrors on the machine's loopback interface.
 pub fn on_machine(registries: &BTreeMap<String, Vec<String>>) -> BTreeSet<SocketAddrV4> {
-    let address = |mirror: &String| {
-        let url = parse(mirror)?;
-        let host = url.host()?;
-        let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { host.parse().ok()? };
-        let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 });
-        ip.is_loopback().then_some(SocketAddrV4::new(ip, port))
-    };
-    registries.values().flatten().filter_map(address).collect()
+    registries.values().flatten().filter_map(|mirror| loopback_address(&parse(mirror)?)).collect()
+}
+
+/// The address of a URL, if that is on the loopback interface.
+pub fn loopback_address(url: &Uri) -> Option<SocketAddrV4> {
+    let host = url.host()?;
+    let ip = if host == "localhost" { Ipv4Addr::LOCALHOST } else { host.parse().ok()? };
+    let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("http") { 80 } else { 443 });
+    ip.is_loopback().then_some(SocketAddrV4::new(ip, port))
 }
 
 #[cfg(test)]

@@ -34,6 +34,22 @@ impl BootRecord {
         let file = root.join(BOOT_RECORD);
         std::fs::write(&file, serde_json::to_vec(self)?).with_context(|| format!("cannot write {}", file.display()))
     }
+
+    /// The record in the root of a VM that runs.
+    pub(crate) fn of_running(root: &Path) -> Result<BootRecord> {
+        let ended = || "the node does not run; repeat the command when it is Ready";
+        let record: BootRecord = serde_json::from_slice(&std::fs::read(root.join(BOOT_RECORD)).with_context(ended)?)?;
+
+        // Another process may have got the number.
+        let identity = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino())).with_context(ended);
+        ensure!(identity(&record.inside())? == identity(root)?, ended());
+        Ok(record)
+    }
+
+    /// The root with the mounts of the VM.
+    fn inside(&self) -> PathBuf {
+        format!("/proc/{}/root", self.process).into()
+    }
 }
 
 /// The result of [`RealNodes::load`].
@@ -72,15 +88,23 @@ impl RealNodes {
 
     /// The files of a running node as it sees them, and its programs.
     fn enter(&self, node: &str) -> Result<(NodeLayout, Vec<PathBuf>)> {
-        let root = self.0.roots().join(node);
-        let ended = || format!("the node {node} does not run; repeat the command when it is Ready");
-        let record: BootRecord = serde_json::from_slice(&std::fs::read(root.join(BOOT_RECORD)).with_context(ended)?)?;
+        let record = BootRecord::of_running(&self.0.roots().join(node)).with_context(|| node.to_owned())?;
+        Ok((layout_in(&record.inside()), record.program_folders))
+    }
 
-        // Another process may have got the number.
-        let inside = PathBuf::from(format!("/proc/{}/root", record.process));
-        let identity = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino())).with_context(ended);
-        ensure!(identity(&inside)? == identity(&root)?, ended());
-        Ok((layout_in(&inside), record.program_folders))
+    /// The root folder of a node, for a [`NodeCommand`](crate::NodeCommand). The only node needs no name.
+    ///
+    /// # Errors
+    /// If there is no such real node.
+    pub fn root(&self, node: Option<&str>) -> Result<PathBuf> {
+        let names = self.names();
+        ensure!(!names.is_empty(), "the cluster has no running real node. Start it, or create it with --real");
+        let chosen = match node {
+            Some(node) => names.iter().find(|name| *name == node),
+            None => names.first().filter(|_| names.len() == 1),
+        };
+        let chosen = chosen.with_context(|| format!("name a real node with --node: {}", names.join(", ")))?;
+        Ok(self.0.roots().join(chosen))
     }
 
     /// The programs of a running node.

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use crate::cgroup::{ClusterGroups, Entrance};
 use crate::folder::{ClusterFolder, open_log};
 use crate::network::namespace::NetworkNamespace;
+use crate::node_command::install_stand_ins;
 use crate::nodes::BootRecord;
 use crate::settings::{BootSettings, READY};
 use crate::syscall;
@@ -29,16 +30,19 @@ const MAX_LINE: u64 = 1 << 20;
 
 /// The processes of a VM. They end when its standard input does, so they never outlive the supervisor.
 pub struct Sandbox {
+    /// A process in its namespaces.
+    pub process: u32,
     child: Child,
     input: ChildStdin,
     logs: JoinHandle<()>,
 }
 
 impl Sandbox {
-    /// Starts a VM in its groups and its network, and returns when it has booted.
+    /// Starts a VM in its groups and its network, with these further variables, and returns when it has booted.
     pub async fn start(
         settings: &BootSettings,
         network: &NetworkNamespace,
+        variables: Vec<(String, String)>,
         groups: &ClusterGroups,
         entrance: &Entrance,
         folder: &ClusterFolder,
@@ -50,7 +54,7 @@ impl Sandbox {
         command.args(["sh", "-c", "\"$@\"; exit $?", "sh", &program, "vm", "boot"]);
         // The environment of the region may hold secrets, and proxies that the VM does not reach.
         let kept = ["PATH", "LD_LIBRARY_PATH", "KELSON_LOG"].map(|name| Some((name, std::env::var_os(name)?)));
-        command.env_clear().envs(kept.into_iter().flatten()).current_dir("/");
+        command.env_clear().envs(kept.into_iter().flatten()).envs(variables).current_dir("/");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(open_log(&folder.node_log())?);
         enter_groups(&mut command, entrance)?;
         let mut child = command.spawn().context("cannot start unshare")?;
@@ -68,8 +72,9 @@ impl Sandbox {
         ensure!(!answer.is_empty(), "it has ended; see {}", folder.node_log().display());
         ensure!(answer.trim() == READY, "{}", answer.trim());
         let process = child.id().context("it has ended")?;
+        install_stand_ins(&settings.root)?;
         BootRecord { process, program_folders: settings.image.program_folders.clone() }.write(&settings.root)?;
-        Ok(Sandbox { child, input, logs: tokio::spawn(copy_logs(output, folder.container_log())) })
+        Ok(Sandbox { process, child, input, logs: tokio::spawn(copy_logs(output, folder.container_log())) })
     }
 
     pub fn has_ended(&mut self) -> bool {
@@ -78,7 +83,7 @@ impl Sandbox {
 
     /// Switches the VM off. Its last processes may still be ending afterwards.
     pub async fn stop(self) {
-        let Sandbox { mut child, input, logs } = self;
+        let Sandbox { mut child, input, logs, .. } = self;
         drop(input);
         // What is left after this time is killed.
         let _ = timeout(SHUTDOWN, async { tokio::join!(child.wait(), logs) }).await;

@@ -2,12 +2,13 @@
 //! balancers go on until the next one.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use kelson_clusters::pool::RealVm;
+use kelson_clusters::pool::{GATEWAY, RealVm};
 use kelson_common::cidr::parse_ipv4;
 use kelson_node::credentials::{create_node_token, delete_node_tokens};
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, PatchKind, timestamp};
@@ -23,10 +24,12 @@ use crate::archives::Archives;
 use crate::cgroup::{self, ClusterGroups, Limits};
 use crate::folder::{ClusterFolder, remove_folder};
 use crate::machines::{Machines, unless_absent};
+use crate::network::members::{MemberRecord, MemberRole};
 use crate::network::namespace::NetworkNamespace;
 use crate::network::ports::{self, MappedPorts};
-use crate::network::proxy;
-use crate::network::router::{Applied, FIRST_MACHINE_SLOT, Router, add_ipv6, node_address};
+use crate::network::proxy::{self, EgressNode, NODE_API_PORT};
+use crate::network::router::{API_PORT, Applied, FIRST_MACHINE_SLOT, Router, add_ipv6, node_address};
+use crate::network::{bridge, dns, proxy_variables};
 use crate::sandbox::Sandbox;
 use crate::settings::{BootSettings, Bootstrap, READY, SupervisorSettings, pool_of};
 use crate::{cloud_controller, mirrors, remains};
@@ -43,6 +46,7 @@ const MAX_SETTINGS: u64 = 16 << 20;
 const TOKEN_LIFE: Duration = Duration::from_secs(3600);
 /// As in Azure, the first four addresses of the subnet are not for VMs.
 const FIRST_SLOT: u16 = 4;
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 
 /// `kelson vm supervise`: runs the real VMs of the cluster in `folder` until `stop`, or until the region stays away.
 /// Its standard input is the locked file that keeps a second supervisor from starting.
@@ -86,7 +90,7 @@ async fn take_plan(stream: &mut UnixStream, folder: &ClusterFolder, supervisor: 
     let settings: SupervisorSettings = serde_json::from_str(&line).context("the plan")?;
     let supervisor = match supervisor {
         Some(supervisor) => supervisor,
-        none => none.insert(Supervisor::start(folder, &settings.plan.pod_cidr).await?),
+        none => none.insert(Supervisor::start(folder, &settings).await?),
     };
     supervisor.apply(&settings).await
 }
@@ -109,8 +113,13 @@ struct Vm {
     slot: u16,
     /// `None` if it did not boot.
     sandbox: Option<Sandbox>,
-    /// Its ports for the registry mirrors on the machine.
-    mirrors: Vec<AbortOnDropHandle<()>>,
+    network: Arc<NetworkNamespace>,
+    /// Its ports for the API server, and for the registry mirrors and proxies on the machine.
+    ports: Vec<AbortOnDropHandle<()>>,
+}
+
+fn is_control_plane(vm: &RealVm) -> bool {
+    vm.node.labels.contains_key(CONTROL_PLANE_LABEL)
 }
 
 /// The connection to the API server. Its port changes with each start of the region.
@@ -132,20 +141,35 @@ struct Supervisor {
     next_slot: u16,
     machines: Machines,
     ports: MappedPorts,
-    _proxies: [AbortOnDropHandle<()>; 2],
+    egress_node: watch::Sender<EgressNode>,
+    _servers: Vec<AbortOnDropHandle<()>>,
 }
 
 impl Supervisor {
-    async fn start(folder: &ClusterFolder, pods: &str) -> Result<Supervisor> {
+    async fn start(folder: &ClusterFolder, settings: &SupervisorSettings) -> Result<Supervisor> {
+        let pods = &settings.plan.pod_cidr;
         let pods = parse_ipv4(pods).with_context(|| format!("range of pods {pods:?}"))?;
         remains::remove(folder).await?;
         let groups = ClusterGroups { hierarchies: cgroup::hierarchies()?, name: format!("kelson-{}", folder.uid()) };
         remains::claim(folder, &groups.paths())?;
         std::fs::create_dir_all(folder.disks())?;
-        let router = Arc::new(Router::create(&folder.uid(), pods).await?);
+        let is_shared = settings.profile.shared_network.is_some();
+        if is_shared {
+            remains::claim_network(folder)?;
+        }
+        let ranges = [pods, settings.plan.dns_address.into()];
+        let router = Arc::new(Router::create(&folder.uid(), pods, is_shared.then_some(&ranges[..])).await?);
+
         let api_port = watch::Sender::new(None);
-        let inward = AbortOnDropHandle::new(tokio::spawn(proxy::api_server(&router, api_port.subscribe())?));
-        let outward = tokio::spawn(proxy::egress(proxy::listen(&folder.egress())?, router.clone()));
+        let egress_node = watch::Sender::new(None);
+        let inward = proxy::api_server(&router.namespace, (GATEWAY, API_PORT), api_port.subscribe())?;
+        let outward = proxy::egress(proxy::listen(&folder.egress())?, router.clone(), egress_node.subscribe());
+        let mut servers = Vec::from([tokio::spawn(inward), tokio::spawn(outward)].map(AbortOnDropHandle::new));
+        // The VMs of other clusters than test clusters reach nothing on the machine.
+        if settings.profile.has_real_nodes() {
+            let names = dns::serve(&router.namespace, is_shared.then(|| folder.uid()))?;
+            servers.push(AbortOnDropHandle::new(tokio::spawn(names)));
+        }
         Ok(Supervisor {
             folder: folder.clone(),
             groups,
@@ -157,7 +181,8 @@ impl Supervisor {
             vms: BTreeMap::new(),
             next_slot: FIRST_SLOT,
             ports: MappedPorts::default(),
-            _proxies: [inward, AbortOnDropHandle::new(outward)],
+            egress_node,
+            _servers: servers,
         })
     }
 
@@ -193,6 +218,12 @@ impl Supervisor {
                 booted.with_context(|| format!("the VM {} does not boot", vm.node.name))?;
             }
         }
+        if self.router.is_shared() {
+            // As in kind, the API server calls pods from a node. The router lacks the routes of a user's plugin.
+            let first = plan.vms.iter().min_by_key(|vm| !is_control_plane(vm));
+            let first = first.and_then(|vm| self.vms.get(&vm.node.name));
+            self.egress_node.send_replace(first.map(|vm| vm.network.clone()));
+        }
         self.machines.apply(&plan.machines, &client, &bootstrap).await?;
         self.map_ports(settings).await
     }
@@ -202,7 +233,7 @@ impl Supervisor {
         let mut result = Ok(());
         for (name, pool) in &settings.profile.pools {
             let first = settings.plan.vms.iter().find(|vm| pool_of(vm) == name);
-            let node = first.and_then(|vm| self.vms.get(&vm.node.name)).map(|vm| node_address(vm.slot));
+            let node = first.and_then(|vm| self.vms.get(&vm.node.name)).map(|vm| self.router.node_address(vm.slot));
             for mapping in &pool.ports {
                 result = result.and(self.ports.direct(mapping, node, &self.router).await);
             }
@@ -241,19 +272,29 @@ impl Supervisor {
         let mut image = settings.image.for_version(&vm.version);
         image.archives.extend(archives.of_node(name));
 
-        let mut slots = (self.next_slot..FIRST_MACHINE_SLOT).chain(FIRST_SLOT..self.next_slot);
-        let slot = slots.find(|slot| self.vms.values().all(|other| other.slot != *slot));
-        let slot = slot.context("the subnet is full")?;
-        self.next_slot = slot + 1;
         let token = create_node_token(client, TOKEN_LIFE, name).await?;
         mark_booting(client, name).await?;
+        let network = Arc::new(NetworkNamespace::create()?);
+        let uid = self.folder.uid();
+        let member = |process: Option<u32>| {
+            let cluster = settings.profile.shared_network.as_ref()?.cluster.clone();
+            let role = MemberRole::Node { cluster, is_control_plane: is_control_plane(vm), process };
+            Some(MemberRecord { owner: uid.clone(), name: name.clone(), role })
+        };
+        let slot = match member(None) {
+            Some(member) => self.router.connect_shared(&network, &member).await?,
+            None => self.take_slot()?,
+        };
+        let address = self.router.node_address(slot);
+
         // From here on the next plan removes whatever a failure leaves.
         let authority = bootstrap.authority.clone();
-        let record = Vm { created: vm.created, authority, slot, sandbox: None, mirrors: Vec::new() };
+        let record =
+            Vm { created: vm.created, authority, slot, sandbox: None, network: network.clone(), ports: Vec::new() };
         let record = self.vms.entry(name.clone()).or_insert(record);
         let boot = BootSettings {
             vm: vm.clone(),
-            bootstrap: Bootstrap { token, address: node_address(slot), ..bootstrap },
+            bootstrap: Bootstrap { token, address, ..bootstrap },
             image,
             root: self.folder.roots().join(name),
             disks: self.folder.disks(),
@@ -261,17 +302,36 @@ impl Supervisor {
             profile: settings.profile.clone(),
         };
         std::fs::create_dir_all(&boot.root).with_context(|| format!("cannot create {}", boot.root.display()))?;
-        let network = NetworkNamespace::create()?;
-        self.router.connect(&network, slot).await?;
-        if let Some(ranges) = settings.profile.ipv6 {
-            add_ipv6(&network, slot, ranges).await?;
+        if !self.router.is_shared() {
+            self.router.connect(&network, slot).await?;
+        } else if is_control_plane(vm) {
+            let api = proxy::api_server(&network, (Ipv4Addr::UNSPECIFIED, NODE_API_PORT), self.api_port.subscribe())?;
+            record.ports.push(AbortOnDropHandle::new(tokio::spawn(api)));
         }
-        for address in mirrors::on_machine(&settings.profile.registry_mirrors) {
-            record.mirrors.push(ports::share_loopback(&network, address)?);
+        if let Some(ranges) = settings.profile.ipv6 {
+            add_ipv6(&network, address, ranges).await?;
+        }
+        let proxies = proxy_variables::on_machine(&settings.profile);
+        for address in &mirrors::on_machine(&settings.profile.registry_mirrors) | &proxies {
+            record.ports.push(ports::share_loopback(&network, address)?);
         }
         let entrance = self.groups.create(name, Limits { vcpus: vm.vcpus, memory_mib: vm.memory_mib, slot })?;
-        record.sandbox = Some(Sandbox::start(&boot, &network, &self.groups, &entrance, &self.folder).await?);
+        let variables = proxy_variables::of_nodes(&settings.profile, self.router.subnet());
+        let sandbox = Sandbox::start(&boot, &network, variables, &self.groups, &entrance, &self.folder).await?;
+        if let Some(member) = member(Some(sandbox.process)) {
+            bridge::describe(slot, &member).await?;
+        }
+        record.sandbox = Some(sandbox);
         Ok(())
+    }
+
+    /// The next free slot in the router's own subnet.
+    fn take_slot(&mut self) -> Result<u16> {
+        let mut slots = (self.next_slot..FIRST_MACHINE_SLOT).chain(FIRST_SLOT..self.next_slot);
+        let slot = slots.find(|slot| self.vms.values().all(|other| other.slot != *slot));
+        let slot = slot.context("the subnet is full")?;
+        self.next_slot = slot + 1;
+        Ok(slot)
     }
 
     async fn remove(&mut self, name: &str) -> Result<()> {
@@ -280,7 +340,13 @@ impl Supervisor {
             sandbox.stop().await;
         }
         self.groups.remove(name).await?;
-        self.router.disconnect(vm.slot).await?;
+        let slot = vm.slot;
+        if self.router.is_shared() {
+            let uid = self.folder.uid();
+            bridge::detach(|member| member.slot == slot && member.record.owner == uid).await?;
+        } else {
+            self.router.disconnect(slot).await?;
+        }
         remove_folder(&self.folder.roots().join(name)).await?;
         self.vms.remove(name);
         Ok(())

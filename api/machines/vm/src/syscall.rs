@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::RawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 
@@ -12,7 +13,7 @@ fn checked(result: libc::c_long) -> io::Result<()> {
     if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
+pub fn c_string(text: impl AsRef<OsStr>) -> io::Result<CString> {
     Ok(CString::new(text.as_ref().as_bytes())?)
 }
 
@@ -26,6 +27,35 @@ pub fn unshare(flags: libc::c_int) -> io::Result<()> {
 pub fn enter_network(namespace: RawFd) -> io::Result<()> {
     // SAFETY: setns(2) accesses no memory, and refuses a descriptor that is not a network namespace.
     checked(unsafe { libc::setns(namespace, libc::CLONE_NEWNET) }.into())
+}
+
+/// Moves the calling thread into a namespace of any type. It does not allocate.
+pub fn enter(namespace: RawFd) -> io::Result<()> {
+    // SAFETY: setns(2) accesses no memory, and refuses a descriptor that is not a namespace.
+    checked(unsafe { libc::setns(namespace, 0) }.into())
+}
+
+/// Gives a process with one thread another user, and only this group. It does not allocate.
+pub fn become_user(user: u32, group: u32) -> io::Result<()> {
+    // SAFETY: setgroups(2) reads one group, which outlives the call.
+    checked(unsafe { libc::setgroups(1, &group) }.into())?;
+    // SAFETY: setgid(2) accesses no memory.
+    checked(unsafe { libc::setgid(group) }.into())?;
+    // SAFETY: setuid(2) accesses no memory.
+    checked(unsafe { libc::setuid(user) }.into())
+}
+
+/// Waits until a read would not block, or for `patience`.
+pub fn is_readable(descriptor: RawFd, patience: Duration) -> io::Result<bool> {
+    let mut entry = libc::pollfd { fd: descriptor, events: libc::POLLIN, revents: 0 };
+    let millis = patience.as_millis().try_into().unwrap_or(libc::c_int::MAX);
+    loop {
+        // SAFETY: poll(2) accesses one entry, which outlives the call.
+        match checked(unsafe { libc::poll(&mut entry, 1, millis) }.into()) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            polled => return polled.map(|()| entry.revents != 0),
+        }
+    }
 }
 
 fn mount_with(source: &Path, target: &Path, kind: &str, flags: libc::c_ulong, options: &str) -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
-use kelson_clusters::pool::{NODE_SUBNET, PUBLIC_RANGE};
+use kelson_clusters::pool::PUBLIC_RANGE;
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
 use kelson_common::sort;
 use kelson_objects::core::{NodeSpec, NodeStatus, ServicePort, ServiceSpec, ServiceStatus};
@@ -66,12 +66,18 @@ fn port(number: i64) -> Option<u16> {
 }
 
 impl RouterPlan {
-    /// `pods` is the range of the pods on real nodes.
-    pub fn new(pods: Ipv4Net, nodes: &ApiObjects, services: &ApiObjects, slices: &ApiObjects) -> RouterPlan {
+    /// `subnet` is that of the real nodes, and `pods` the range of their pods.
+    pub fn new(
+        subnet: Ipv4Net,
+        pods: Ipv4Net,
+        nodes: &ApiObjects,
+        services: &ApiObjects,
+        slices: &ApiObjects,
+    ) -> RouterPlan {
         let route = |node: &Arc<ApiObject>| {
             let mut addresses = NodeStatus::of(&node.status).addresses().iter();
             let internal = addresses.find(|one| one.r#type() == "InternalIP")?;
-            let address = internal.address().parse().ok().filter(|address: &Ipv4Addr| NODE_SUBNET.contains(address))?;
+            let address = internal.address().parse().ok().filter(|address: &Ipv4Addr| subnet.contains(address))?;
             let range = parse_ipv4(NodeSpec::of(&node.spec).pod_cidr()).filter(|range| pods.contains(range))?;
             Some((range.trunc(), address))
         };
@@ -184,6 +190,7 @@ mod tests {
         };
         let slices = json!([slice("n", endpoints), slice("other", json!([{"addresses": ["10.192.0.99"]}]))]);
         RouterPlan::new(
+            kelson_clusters::pool::NODE_SUBNET,
             parse_ipv4("10.192.0.0/16").unwrap(),
             &objects(nodes),
             &objects(json!([service])),

@@ -5,7 +5,9 @@
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use anyhow::Result;
+use kelson_common::cidr::Ipv4Net;
 
+use super::members::BRIDGE;
 use super::namespace::NetworkNamespace;
 
 /// Beginning of the names of the links to routers. The uid of the cluster follows: 15 characters in all.
@@ -34,24 +36,52 @@ pub fn of_router(uid: &str, router: Ipv4Addr) -> Vec<Rule> {
     ]
 }
 
+/// Lets the members of the network `kind` reach each other, the machine and other networks. Only the machine and the
+/// members can open a connection to a member, so the VMs of a region cannot.
+pub fn of_bridge(subnet: Ipv4Net) -> Vec<Rule> {
+    let is_new = "-m conntrack ! --ctstate RELATED,ESTABLISHED";
+    vec![
+        Rule { table: "mangle", text: format!("FORWARD ! -i {BRIDGE} -o {BRIDGE} {is_new} -j DROP") },
+        Rule { table: "mangle", text: format!("FORWARD -i {BRIDGE} ! -o {BRIDGE} -d 169.254.0.0/16 -j DROP") },
+        Rule { table: "filter", text: format!("FORWARD -i {BRIDGE} -j ACCEPT") },
+        Rule { table: "filter", text: format!("FORWARD -o {BRIDGE} -j ACCEPT") },
+        Rule { table: "nat", text: format!("POSTROUTING -s {subnet} ! -o {BRIDGE} -j MASQUERADE") },
+    ]
+}
+
+/// Keeps IPv6 inside of the network `kind`. The kernel may pass the packets of a bridge through the chain `FORWARD`.
+pub fn of_bridge_ipv6() -> Vec<Rule> {
+    vec![
+        Rule { table: "mangle", text: format!("FORWARD ! -i {BRIDGE} -o {BRIDGE} -j DROP") },
+        Rule { table: "filter", text: format!("FORWARD -i {BRIDGE} -o {BRIDGE} -j ACCEPT") },
+    ]
+}
+
 /// Lets only `peer` send into a tunnel, which has the same port on both ends, and no VM send to the peer's end.
 pub fn of_tunnel(peer: SocketAddrV4) -> Vec<Rule> {
     let address = peer.ip();
     let port = peer.port();
     vec![
         Rule { table: "mangle", text: format!("INPUT ! -s {address}/32 -p udp --dport {port} -j DROP") },
+        // A member of the network `kind` could forge the peer's address.
+        Rule { table: "mangle", text: format!("INPUT -i {BRIDGE} -p udp --dport {port} -j DROP") },
         Rule { table: "mangle", text: format!("FORWARD -d {address}/32 -p udp --dport {port} -j DROP") },
     ]
 }
 
 /// Makes these the rules with the comment `kelson-OWNER`, in one step for each table.
 pub async fn replace(owner: &str, rules: &[Rule]) -> Result<()> {
+    replace_with("iptables", owner, rules).await
+}
+
+/// [`replace`] with `iptables` or `ip6tables`.
+pub async fn replace_with(program: &str, owner: &str, rules: &[Rule]) -> Result<()> {
     let machine = NetworkNamespace::MACHINE;
-    let changes = changes(&machine.run("iptables-save", &[], "").await?, owner, rules);
+    let changes = changes(&machine.run(&format!("{program}-save"), &[], "").await?, owner, rules);
     if changes.is_empty() {
         return Ok(());
     }
-    machine.run("iptables-restore", &["--wait", "--noflush"], &changes).await.map(drop)
+    machine.run(&format!("{program}-restore"), &["--wait", "--noflush"], &changes).await.map(drop)
 }
 
 /// The input of `iptables-restore` that leads from the saved rules of an owner to `rules`.

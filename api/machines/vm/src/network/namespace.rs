@@ -2,6 +2,8 @@
 
 use std::fs::File;
 use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -31,6 +33,15 @@ impl NetworkNamespace {
             syscall::unshare(libc::CLONE_NEWNET).and_then(|()| File::open("/proc/thread-self/ns/net"))
         });
         Ok(NetworkNamespace(Some(file.context("cannot create a network namespace, which needs CAP_SYS_ADMIN")?)))
+    }
+
+    /// Opens the file of another namespace than that of this process.
+    pub fn open(path: &Path) -> Result<NetworkNamespace> {
+        let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
+        let own = std::fs::metadata("/proc/self/ns/net")?;
+        let found = file.metadata()?;
+        ensure!(found.dev() == own.dev() && found.ino() != own.ino(), "{} is no other namespace", path.display());
+        Ok(NetworkNamespace(Some(file)))
     }
 
     fn descriptor(&self) -> Option<RawFd> {

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kelson_clusters::pool::GATEWAY;
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::router::{API_PORT, Router};
+use super::namespace::NetworkNamespace;
+use super::router::Router;
 use crate::folder::ClusterFolder;
 
+/// The port at which a control-plane node in the network `kind` leads to the API server, as with kubeadm.
+pub const NODE_API_PORT: u16 = 6443;
 /// Connections at a time in each direction; more wait in the backlog of the listener.
 const MAX_CONNECTIONS: usize = 10_000;
 /// Longest head of a CONNECT request, in bytes.
@@ -63,9 +65,13 @@ pub fn listen(socket: &Path) -> Result<UnixListener> {
     UnixListener::bind(socket).with_context(|| format!("cannot listen on {}", socket.display()))
 }
 
-/// Passes the connections of VMs and pods on to the cluster's internal port, while that is known.
-pub fn api_server(router: &Router, port: watch::Receiver<Option<u16>>) -> Result<impl Future<Output = ()> + use<>> {
-    let listener = router.namespace.enter(|| std::net::TcpListener::bind((GATEWAY, API_PORT)))?;
+/// Passes the connections to an address in a namespace on to the cluster's internal port, while that is known.
+pub fn api_server(
+    namespace: &NetworkNamespace,
+    address: (Ipv4Addr, u16),
+    port: watch::Receiver<Option<u16>>,
+) -> Result<impl Future<Output = ()> + use<>> {
+    let listener = namespace.enter(|| std::net::TcpListener::bind(address))?;
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
     Ok(async move {
@@ -84,15 +90,26 @@ async fn to_api_server(client: TcpStream, port: Option<u16>) -> Result<()> {
     Ok(())
 }
 
+/// The namespace of the node from which the API servers connect; `None` for that of the router.
+pub type EgressNode = Option<Arc<NetworkNamespace>>;
+
 /// Serves the CONNECT requests of the API servers.
-pub async fn egress(listener: UnixListener, router: Arc<Router>) {
-    serve_all(|| async { Ok(to_node(listener.accept().await?.0, router.clone())) }).await;
+pub async fn egress(listener: UnixListener, router: Arc<Router>, node: watch::Receiver<EgressNode>) {
+    serve_all(|| async {
+        let client = listener.accept().await?.0;
+        let node = node.borrow().clone();
+        Ok(to_node(client, router.clone(), node))
+    })
+    .await;
 }
 
-async fn to_node(client: UnixStream, router: Arc<Router>) -> Result<()> {
+async fn to_node(client: UnixStream, router: Arc<Router>, node: EgressNode) -> Result<()> {
+    let origin = node.as_deref().unwrap_or(&router.namespace);
     let mut client = BufReader::new(client);
-    let connected = tokio::time::timeout(CONNECT, async { dial(&read_target(&mut client).await?, &router).await });
-    match connected.await.context("i/o timeout").flatten() {
+    let connected = tokio::time::timeout(CONNECT, async { dial(&read_target(&mut client).await?, origin).await });
+    let connected = connected.await.context("i/o timeout").flatten();
+    drop(node);
+    match connected {
         Ok(mut server) => {
             server.set_nodelay(true)?;
             client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
@@ -113,10 +130,10 @@ async fn read_target(client: &mut BufReader<UnixStream>) -> Result<String> {
     Ok(head.strip_prefix("CONNECT ").and_then(|rest| rest.split(' ').next()).context("only CONNECT is served")?.into())
 }
 
-async fn dial(target: &str, router: &Router) -> Result<TcpStream> {
+async fn dial(target: &str, origin: &NetworkNamespace) -> Result<TcpStream> {
     match target.parse() {
         Ok(SocketAddr::V4(address)) if !address.ip().is_loopback() => {
-            Ok(router.namespace.enter(TcpSocket::new_v4)?.connect(address.into()).await?)
+            Ok(origin.enter(TcpSocket::new_v4)?.connect(address.into()).await?)
         }
         // Simulated kubelets and host names are reached as in a cluster without a router.
         _ => Ok(TcpStream::connect(target).await?),

@@ -11,10 +11,10 @@ use kelson_clusters::test_cluster::Ipv6Ranges;
 use kelson_common::cidr::Ipv4Net;
 
 use super::load_balancer::RouterPlan;
-use super::machine_rules;
+use super::members::{KindNetwork, MemberRecord};
 use super::namespace::NetworkNamespace;
-use super::router_rules;
 pub use super::router_rules::{API_PORT, FIRST_MACHINE_SLOT};
+use super::{bridge, machine_rules, router_rules};
 
 /// First addresses of the machine and of the routers on their links, and the number of links.
 const MACHINE_SIDE: Ipv4Addr = Ipv4Addr::new(169, 254, 64, 0);
@@ -41,16 +41,16 @@ pub fn tunnel(peer: SocketAddrV4, id: u32) -> String {
     format!("mtu 1500 type vxlan id {id} remote {} dstport {} nolearning", peer.ip(), peer.port())
 }
 
-/// Gives a connected VM its IPv6 address. The router only bridges this family, so it does not leave the cluster.
-pub async fn add_ipv6(vm: &NetworkNamespace, slot: u16, ranges: Ipv6Ranges) -> Result<()> {
+/// Gives a connected VM its IPv6 address. This family is only bridged, so it does not leave the subnet.
+pub async fn add_ipv6(vm: &NetworkNamespace, ipv4: Ipv4Addr, ranges: Ipv6Ranges) -> Result<()> {
     // Addresses are unique by construction, and the search for duplicates would delay each by a second.
     for (setting, value) in [("all/disable_ipv6", "0"), ("all/forwarding", "1"), ("default/accept_dad", "0")] {
         vm.set(&format!("ipv6/conf/{setting}"), value)?;
     }
-    let address = Ipv6Ranges::node_address(node_address(slot));
+    let address = Ipv6Ranges::node_address(ipv4);
     let prefix = Ipv6Ranges::NODES.prefix_len();
     // A packet of the node itself needs a route before kube-proxy's rules see it.
-    let commands = format!("address add {address}/{prefix} dev eth0 nodad\nroute add {} dev eth0", ranges.services);
+    let commands = format!("address replace {address}/{prefix} dev eth0 nodad\nroute add {} dev eth0", ranges.services);
     vm.ip(&commands).await.context("a dual-stack cluster needs a kernel with IPv6")
 }
 
@@ -60,6 +60,8 @@ pub struct Router {
     /// Its address on the link to the machine.
     pub address: Ipv4Addr,
     pub pods: Ipv4Net,
+    /// The network `kind` and the router's slot there, if the nodes are in it. Its members are not kept up to date.
+    shared: Option<(KindNetwork, u16)>,
     link: String,
     /// Keeps the addresses of the link from other clusters and regions, until the process ends.
     _reservation: UnixDatagram,
@@ -74,7 +76,8 @@ pub struct Applied {
 
 impl Router {
     /// Creates the namespace, and the link and rules of the machine. `pods` is the range of the pods on real nodes.
-    pub async fn create(uid: &str, pods: Ipv4Net) -> Result<Router> {
+    /// With `shared_ranges`, the nodes are in the network `kind`, whose subnet must not overlap these ranges.
+    pub async fn create(uid: &str, pods: Ipv4Net, shared_ranges: Option<&[Ipv4Net]>) -> Result<Router> {
         let reserve = |slot: u16| {
             let name = SocketAddr::from_abstract_name(format!("kelson-uplink-{slot}")).ok()?;
             Some((slot, UnixDatagram::bind_addr(&name).ok()?))
@@ -94,7 +97,8 @@ impl Router {
         ] {
             namespace.set(setting, value)?;
         }
-        namespace.run("iptables-restore", &["--wait"], &router_rules::rules(&RouterPlan::default(), pods)).await?;
+        let rules = router_rules::rules(&RouterPlan::default(), pods, shared_ranges.is_some());
+        namespace.run("iptables-restore", &["--wait"], &rules).await?;
         machine_rules::replace(uid, &machine_rules::of_router(uid, address)).await?;
         machine.set("ipv4/ip_forward", "1")?;
         let commands = format!(
@@ -103,14 +107,49 @@ impl Router {
             namespace.path()
         );
         machine.ip(&commands).await?;
+
+        let mut shared = None;
+        let inner = if let Some(ranges) = shared_ranges {
+            let (network, slot) = bridge::join(uid, &namespace, ranges).await?;
+            let own = format!("{}/{}", network.address(slot), network.subnet.prefix_len());
+            shared = Some((network, slot));
+            // Each router has the address GATEWAY, so none may announce it. It comes first, because REDIRECT uses that.
+            namespace.set("ipv4/conf/all/arp_announce", "2")?;
+            format!("address add {GATEWAY}/32 dev nodes\naddress add {own} dev nodes")
+        } else {
+            format!("link add nodes address {} type bridge\naddress add {GATEWAY}/16 dev nodes", hardware_address(1))
+        };
         let commands = format!(
-            "link set lo up\nlink add nodes address {} type bridge\naddress add {GATEWAY}/16 dev nodes\n\
-             link set nodes up\naddress add {address} peer {outer} dev uplink\nlink set uplink up\n\
-             route add default via {outer}",
-            hardware_address(1)
+            "link set lo up\n{inner}\nlink set nodes up\naddress add {address} peer {outer} dev uplink\n\
+             link set uplink up\nroute add default via {outer}"
         );
         namespace.ip(&commands).await?;
-        Ok(Router { namespace, address, pods, link, _reservation: reservation })
+        Ok(Router { namespace, address, pods, shared, link, _reservation: reservation })
+    }
+
+    /// Whether the nodes are in the network `kind`.
+    pub fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// The subnet of the nodes.
+    pub fn subnet(&self) -> Ipv4Net {
+        self.shared.as_ref().map_or(NODE_SUBNET, |(network, _)| network.subnet)
+    }
+
+    /// The address of the node with a slot.
+    pub fn node_address(&self, slot: u16) -> Ipv4Addr {
+        offset(self.subnet().network(), slot)
+    }
+
+    /// Connects the namespace of a node to the network `kind`, and returns its slot.
+    pub async fn connect_shared(&self, vm: &NetworkNamespace, record: &MemberRecord) -> Result<u16> {
+        let (network, own) = self.shared.as_ref().context("the cluster is not in the network kind")?;
+        let slot = bridge::attach(vm, "eth0", record).await?;
+        let machine = network.gateway();
+        let router = network.address(*own);
+        vm.ip(&format!("link set lo up\nroute add default via {machine}\nroute add {GATEWAY}/32 via {router}")).await?;
+        Ok(slot)
     }
 
     /// Connects the namespace of a VM to the bridge.
@@ -152,7 +191,8 @@ impl Router {
             if !routes.is_empty() {
                 result = self.namespace.run("ip", &["-force", "-batch", "-"], &routes).await.map(drop);
             }
-            self.namespace.run("iptables-restore", &["--wait"], &router_rules::rules(&plan, self.pods)).await?;
+            let rules = router_rules::rules(&plan, self.pods, self.is_shared());
+            self.namespace.run("iptables-restore", &["--wait"], &rules).await?;
             self.forget_flows(&applied.plan, &plan).await;
             applied.plan = plan;
         }

@@ -3,6 +3,7 @@
 use kelson_clusters::pool::{GATEWAY, NODE_SUBNET};
 use kelson_common::cidr::Ipv4Net;
 
+use super::dns::DNS_PORT;
 use super::load_balancer::{Frontend, RouterPlan};
 
 /// Port of the API server at [`GATEWAY`].
@@ -10,12 +11,14 @@ pub const API_PORT: u16 = 443;
 /// The upper half of the subnet is for other machines.
 pub const FIRST_MACHINE_SLOT: u16 = 0x8000;
 
-/// All rules for a plan. `pods` is the range of the pods on real nodes.
-pub fn rules(plan: &RouterPlan, pods: Ipv4Net) -> String {
+/// All rules for a plan. `pods` is the range of the pods on real nodes. `is_shared`: the nodes are in the network
+/// `kind`, where the router is not their gateway.
+pub fn rules(plan: &RouterPlan, pods: Ipv4Net, is_shared: bool) -> String {
     let mut lines = vec!["*nat".to_string()];
     lines.extend((0..plan.frontends.len()).map(|at| format!(":FRONTEND-{at} - [0:0]")));
     // The endpoints of the Service `kubernetes` have the port of each member.
-    lines.push(format!("-A PREROUTING -i nodes -d {GATEWAY}/32 -p tcp -j REDIRECT --to-ports {API_PORT}"));
+    let to_api = format!("-d {GATEWAY}/32 -p tcp ! --dport {DNS_PORT}");
+    lines.push(format!("-A PREROUTING -i nodes {to_api} -j REDIRECT --to-ports {API_PORT}"));
     for (at, frontend) in plan.frontends.iter().enumerate() {
         lines.extend(frontend_rules(&format!("FRONTEND-{at}"), frontend));
     }
@@ -23,6 +26,7 @@ pub fn rules(plan: &RouterPlan, pods: Ipv4Net) -> String {
     // The replies of these connections would not pass the router: other machines have default routes of their own.
     let translated = "-o nodes -m conntrack --ctstate DNAT -j MASQUERADE";
     lines.extend([NODE_SUBNET, pods].map(|clients| format!("-A POSTROUTING -s {clients} {translated}")));
+    lines.extend(is_shared.then(|| format!("-A POSTROUTING {translated}")));
     for (range, node) in plan.routes.iter().filter(|(_, node)| node.to_bits() & u32::from(FIRST_MACHINE_SLOT) != 0) {
         lines.push(format!("-A POSTROUTING -d {range},{node}/32 {translated}"));
     }
@@ -108,7 +112,7 @@ mod tests {
     fn only_the_pods_of_other_machines_see_the_router_as_client() {
         let routes = [("10.192.0.0/24", "10.224.0.4"), ("10.192.1.0/24", "10.224.128.0")];
         let routes = routes.map(|(range, node)| (parse_ipv4(range).unwrap(), node.parse().unwrap())).into();
-        let text = rules(&RouterPlan { routes, frontends: Vec::new() }, parse_ipv4("10.192.0.0/16").unwrap());
+        let text = rules(&RouterPlan { routes, frontends: Vec::new() }, parse_ipv4("10.192.0.0/16").unwrap(), false);
         assert!(text.contains("-d 10.192.1.0/24,") && !text.contains("10.192.0.0/24"), "{text}");
     }
 }

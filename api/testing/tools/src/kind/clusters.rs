@@ -27,11 +27,6 @@ pub struct ListedProperties {
 }
 
 pub async fn run(invocation: &Invocation) -> Result<()> {
-    ensure!(
-        !invocation.arguments.is_on("internal"),
-        "--internal is not supported, because clusters share no network with containers or each other: remove it, \
-         and run the client in the machine's network"
-    );
     let session = RegionSession::open(&kelson_host::default_region_folder()?, RegionStart::Again, || {}).await?;
     let Some(session) = session else {
         return KindClusters { invocation, region: None, names: Vec::new() }.run().await;
@@ -58,15 +53,18 @@ impl KindClusters<'_> {
         let name = &self.invocation.name();
         let operands = &self.invocation.arguments.operands;
         let unknown = || format!("could not locate any control plane nodes for cluster named '{name}'. Use --name");
+        let is_internal = self.invocation.arguments.is_on("internal");
         match self.invocation.path() {
             "kind get clusters" => print_list(&self.names, "No kind clusters found."),
             "kind get nodes" => self.print_nodes(name).await?,
             "kind get kubeconfig" => {
-                println!("{}", context::kubeconfig(self.find(name).with_context(unknown)?, name).await?);
+                let region = self.find(name).with_context(unknown)?;
+                println!("{}", context::kubeconfig(region, name, is_internal).await?);
             }
             "kind export kubeconfig" => {
                 let file = context::destination(self.invocation)?;
-                context::export(self.find(name).with_context(unknown)?, name, &file).await?;
+                let text = context::kubeconfig(self.find(name).with_context(unknown)?, name, is_internal).await?;
+                context::write(&text, name, &file).await?;
             }
             "kind export logs" => self.export_logs(name, operands).await?,
             "kind delete cluster" => {

@@ -103,6 +103,13 @@ pub enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
         arguments: Vec<String>,
     },
+    /// Run Docker's exec, cp and inspect on the nodes of kind clusters.
+    #[command(disable_help_flag = true)]
+    Docker {
+        /// Docker's commands and flags. Those that concern no node go to the docker on the PATH.
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
+        arguments: Vec<String>,
+    },
     /// Manage envtest's programs with setup-envtest's commands.
     #[command(disable_help_flag = true)]
     SetupEnvtest {

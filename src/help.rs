@@ -10,7 +10,10 @@ use kelson_programs::flags::tool::ToolFlag;
 
 /// Headings, with the commands below them.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Test against Kubernetes", &["cluster", "dev", "run", "envtest", "tools", "kind", "setup-envtest", "stack"]),
+    (
+        "Test against Kubernetes",
+        &["cluster", "dev", "run", "envtest", "tools", "kind", "docker", "setup-envtest", "stack"],
+    ),
     ("Find bugs in an operator", &["check", "chaos"]),
     ("Replace etcd or the control plane", &["store", "migrate", "snapshot", "apiserver", "controllers", "nodesim"]),
     ("Schedule pods and share GPUs", &["scheduler", "explain", "replay"]),

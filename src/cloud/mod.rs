@@ -6,6 +6,7 @@ mod commands;
 mod create;
 mod data_dir;
 mod documents;
+mod exec;
 mod health;
 mod images;
 mod names;

@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`kind`] | kind's commands, and the translation of its configuration into a cluster file |
+//! | [`docker`] | Docker's commands for the nodes and the network of those clusters |
 //! | [`envtest`] | `setup-envtest`, and the directories of links that envtest and Makefiles use |
 //! | [`run`] | a local process in the place of a container of a simulated pod |
 //! | [`check`] | the clusters and processes on which `kelson_bugfinder` carries out its runs |
@@ -12,6 +13,7 @@
 
 pub mod chaos;
 pub mod check;
+pub mod docker;
 pub mod envtest;
 pub mod kind;
 pub mod run;

@@ -49,7 +49,7 @@ pub struct Tools {
     /// The directory; it is created. Links in it are replaced.
     #[arg(value_name = "DIR")]
     directory: PathBuf,
-    /// Run `kind` through sudo, because real nodes need root. Kubeconfigs and exported logs stay yours.
+    /// Make all clusters of `kind` root's, through sudo. Without this flag, only those with real nodes are.
     #[arg(long)]
     sudo: bool,
 }

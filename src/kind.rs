@@ -5,6 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap_complete::Shell;
+use kelson_host::sudo::Failed;
 use kelson_process::log_filter;
 use kelson_programs::flags::tool::go_architecture;
 use kelson_testing::kind::{Invocation, KindCommand};
@@ -15,6 +16,9 @@ const UPSTREAM_VERSION: &str = "0.33.0";
 /// Runs the tool; `arguments` are those after its name.
 pub fn main(arguments: &[String]) -> ExitCode {
     let Err(error) = run(arguments) else { return ExitCode::SUCCESS };
+    if let Some(Failed(status)) = error.downcast_ref::<Failed>() {
+        return ExitCode::from(*status);
+    }
     eprintln!("ERROR: {error:#}");
     ExitCode::FAILURE
 }

@@ -38,6 +38,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
+use kelson_host::sudo;
 use kelson_process::{limits, log_filter, runtime};
 use kelson_programs::apiserver::ProgramName;
 use kelson_programs::envtest::version::with_emulated_version;
@@ -53,13 +54,19 @@ const REMOVED_SERVER: u8 = 3;
 
 /// Runs a tool with the arguments after its name.
 type Tool = fn(&[String]) -> ExitCode;
-const TOOLS: [(&str, Tool); 2] = [("kind", kind::main), ("setup-envtest", envtest::setup)];
+const TOOLS: [(&str, Tool); 3] =
+    [("kind", kind::main), ("setup-envtest", envtest::setup), ("docker", kelson_testing::docker::main)];
 
 fn main() -> ExitCode {
     limits::raise_open_files();
     let mut arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let program = arguments.next().unwrap_or_default();
     let arguments: Vec<_> = arguments.collect();
+    if arguments.first().is_some_and(|first| first == sudo::COMMAND) {
+        let Err(error) = sudo::resume(std::env::args_os().skip(2));
+        eprintln!("kelson: {error:#}");
+        return ExitCode::FAILURE;
+    }
     // A link with the name of etcd or of one of Kubernetes' programs is that program. Their flags are Go's, which no
     // other parser reads.
     let name = Path::new(&program).file_name().and_then(|name| name.to_str());
@@ -118,6 +125,9 @@ fn main() -> ExitCode {
     match ended {
         Ok(code) => code,
         Err(error) => {
+            if let Some(sudo::Failed(status)) = error.downcast_ref::<sudo::Failed>() {
+                return ExitCode::from(*status);
+            }
             eprintln!("kelson: {error:#}");
             if error.is::<kelson_server::RemovedServer>() { ExitCode::from(REMOVED_SERVER) } else { ExitCode::FAILURE }
         }
@@ -188,7 +198,9 @@ fn start(cli: Cli) -> Result<()> {
             Command::Bench(bench) => bench::run(bench).await,
             Command::Envtest(options) => envtest::run(&options),
             Command::Tools(options) => options.run(),
-            Command::Kind { .. } | Command::SetupEnvtest { .. } => anyhow::bail!("this tool has no --log: use its -v"),
+            Command::Kind { .. } | Command::SetupEnvtest { .. } | Command::Docker { .. } => {
+                anyhow::bail!("this tool has no --log: use its -v")
+            }
             Command::Completion { shell } => {
                 completion::print(shell);
                 Ok(())

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
+use kelson_commands::region::plain_version;
 use kelson_common::yaml;
+use kelson_host::downloads::{self, Component};
 use kelson_install::JoinMethod;
 use kelson_node::discovery::{CLUSTER_PATH, ClusterInfo, JoinToken};
 use kelson_node::image::{self, ImageSpec};
@@ -39,6 +41,8 @@ pub enum NodeCommand {
         #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS.into())]
         cluster_dns: IpAddr,
     },
+    /// Download kubelet, containerd and the other programs of a node from their makers.
+    Download(DownloadOptions),
     /// Pack static programs into an image archive, without a registry or build tool.
     Image(ImageOptions),
 }
@@ -157,6 +161,23 @@ fn kubelet_fields(file: &Path) -> Result<serde_json::Map<String, serde_json::Val
     read().with_context(|| format!("--kubelet-config {}", file.display()))
 }
 
+/// `kelson node download`.
+#[derive(Args)]
+pub struct DownloadOptions {
+    /// Version of kubelet and kube-proxy, such as 1.36 or v1.36.1 [default: that of a new test cluster].
+    #[arg(long, value_name = "VERSION")]
+    kubernetes_version: Option<String>,
+    /// Download only kubectl, in this version, such as v1.36.1.
+    #[arg(long, value_name = "VERSION", conflicts_with = "kubernetes_version")]
+    kubectl: Option<String>,
+    /// Copy the programs into this folder, for --program-dir [default: print their folders in the cache].
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Download nothing; print the URLs of the files that a mirror needs.
+    #[arg(long, conflicts_with = "to")]
+    list: bool,
+}
+
 /// `kelson node image`.
 #[derive(Args)]
 pub struct ImageOptions {
@@ -191,6 +212,7 @@ pub async fn run(command: NodeCommand) -> Result<()> {
             print!("{}", dns::manifests_at(cluster_dns, None));
             Ok(())
         }
+        NodeCommand::Download(options) => download(&options),
         NodeCommand::Image(options) => write_image(options),
     }
 }
@@ -229,6 +251,22 @@ async fn join(options: JoinOptions) -> Result<()> {
 pub fn read_token(token: Option<&str>, file: Option<&Path>) -> Result<Option<String>> {
     let Some(file) = file else { return Ok(token.map(String::from)) };
     std::fs::read_to_string(file).map(Some).with_context(|| format!("cannot read {}", file.display()))
+}
+
+fn download(options: &DownloadOptions) -> Result<()> {
+    let components = match &options.kubectl {
+        Some(version) => vec![Component::kubectl(plain_version(version))?],
+        None => Component::of_request(options.kubernetes_version.as_deref().map_or("", plain_version))?.to_vec(),
+    };
+
+    for component in components {
+        match &options.to {
+            Some(folder) => downloads::install(component, folder)?,
+            None if options.list => println!("{}", downloads::urls(component).join("\n")),
+            None => println!("{}", downloads::provide(component)?.display()),
+        }
+    }
+    Ok(())
 }
 
 fn write_image(options: ImageOptions) -> Result<()> {

@@ -31,7 +31,7 @@ const DAY: u64 = 24 * 3600;
 pub struct AdvanceFlags {
     /// Name of the cluster [default: that of the current context; without one, the only cluster].
     #[arg(value_parser = names::parse)]
-    name: Option<String>,
+    pub name: Option<String>,
     /// Time that passes in the cluster, such as 90s, 12h, 30d or 1d12h.
     #[arg(value_parser = parse_duration)]
     duration: Duration,

@@ -125,7 +125,7 @@ pub struct Fork {
     kubernetes_version: Option<String>,
     /// The kubeconfig that gets the context [default: the first file of $KUBECONFIG that exists, or ~/.kube/config].
     #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    pub kubeconfig: Option<PathBuf>,
     /// Change no kubeconfig.
     #[arg(long, conflicts_with = "kubeconfig")]
     no_context: bool,
@@ -145,6 +145,20 @@ impl BackupCommand {
     /// Whether it works in a region that does not exist yet.
     pub fn needs_no_cluster(&self) -> bool {
         matches!(self, BackupCommand::Fork(fork) if fork.from_kubeconfig.is_some())
+    }
+
+    /// The cluster that it acts on.
+    pub fn cluster(&self) -> &str {
+        match self {
+            BackupCommand::Fork(Fork { name, .. })
+            | BackupCommand::Backup { name, .. }
+            | BackupCommand::Backups(Named { name })
+            | BackupCommand::VerifyBackups { name, .. }
+            | BackupCommand::BackupPolicy { name, .. }
+            | BackupCommand::Restore { name, .. }
+            | BackupCommand::Sleep { name, .. }
+            | BackupCommand::Wake(Named { name }) => name,
+        }
     }
 
     /// Runs the command, and prints its result.

@@ -1,12 +1,14 @@
 //! `kelson cluster`: managed clusters without the Azure CLI.
 
+mod root_region;
+
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use http::Method;
 use kelson_commands::region::{CONNECTION, Clusters, RegionStart, Tier, cluster_command, in_region, open_region};
-use kelson_host::log_export;
+use kelson_host::{log_export, sudo};
 use kelson_kubectl::kubeconfig::SearchPath;
 use kelson_objects::Object;
 use kelson_process::progress::during;
@@ -52,6 +54,8 @@ enum Command {
     Health(Named),
     /// Load images into the real nodes of a cluster: from archives, Docker or containerd.
     Load(images::Load),
+    /// Run a command in a real node.
+    Exec(super::exec::Exec),
     /// Write the logs of the control plane, the nodes and the containers into a folder.
     ExportLogs {
         #[command(flatten)]
@@ -169,12 +173,40 @@ struct Reserve {
 /// # Errors
 /// What the region says.
 pub async fn run(options: Cluster) -> Result<()> {
+    match options.command.written_path() {
+        Some(path) => sudo::owner::for_caller(&path, Box::pin(dispatch(options))).await,
+        None => Box::pin(dispatch(options)).await,
+    }
+}
+
+async fn dispatch(mut options: Cluster) -> Result<()> {
     let folder = options.folder.path()?;
     let format = options.output.unwrap_or_default();
     let group = options.resource_group.as_deref();
+    let has_data_dir = options.folder.data_dir.is_some();
+
+    let has_two_regions = !has_data_dir && sudo::has_clusters();
+    let is_for_root = if has_two_regions {
+        root_region::has_cluster_of(&options.command, group.unwrap_or(DEFAULT_GROUP), &folder).await
+    } else {
+        // The messages of root's region name its folder.
+        has_data_dir && !sudo::is_root() && folder == sudo::region_folder()
+    };
+    if is_for_root {
+        return sudo::run(&root_region::arguments()).await;
+    }
+    let of_root = match &mut options.command {
+        Command::List if has_two_regions => root_region::list(group).await?,
+        Command::Delete(flags) if has_two_regions => root_region::delete(flags, group.unwrap_or(DEFAULT_GROUP)).await?,
+        _ => Vec::new(),
+    };
+
     let command = match options.command {
         Command::Create(create) => {
-            let creation = create.read()?;
+            let creation = create.read(has_data_dir)?;
+            if creation.needs_sudo() {
+                return creation.run_as_root(group.unwrap_or(DEFAULT_GROUP), &root_region::arguments()).await;
+            }
             let work = async |clusters: &Clusters<'_>| {
                 report(clusters, &create.name, &creation.run(clusters).await?, format).await
             };
@@ -184,14 +216,15 @@ pub async fn run(options: Cluster) -> Result<()> {
             let work = async |clusters: &Clusters<'_>| command.run(clusters, format).await;
             return in_region(&folder, group.unwrap_or(DEFAULT_GROUP), work).await;
         }
+        Command::Delete(flags) if !flags.all && flags.names.is_empty() => return print_deleted(&of_root, format),
         command => command,
     };
     let is_start = matches!(command, Command::Start(_)) && folder.join(CONNECTION).exists();
     let start = if is_start { RegionStart::Always } else { RegionStart::Again };
     let Some(session) = open_region(&folder, start).await? else {
         return match command {
-            Command::List => print_clusters(&[], format),
-            Command::Delete(delete) if delete.all || delete.ignore_not_found => print_deleted(&[], format),
+            Command::List => print_clusters(&of_root, format),
+            Command::Delete(delete) if delete.all || delete.ignore_not_found => print_deleted(&of_root, format),
             _ => {
                 let create = cluster_command(&folder, group.unwrap_or(DEFAULT_GROUP), "create NAME");
                 bail!("there is no cluster in {}: create one with `{create}`", folder.display())
@@ -200,7 +233,8 @@ pub async fn run(options: Cluster) -> Result<()> {
     };
     let clusters = Clusters { session: &session, group: group.unwrap_or(DEFAULT_GROUP) };
     let done = match command {
-        Command::List => list(&clusters, group.is_some(), format).await,
+        Command::List => list(&clusters, group.is_some(), of_root, format).await,
+        Command::Delete(flags) => delete(&clusters, flags, of_root, format).await,
         Command::Advance(flags) => flags.run(&clusters, group.is_some(), format).await,
         command => execute(command, &clusters, options.output).await,
     };
@@ -212,7 +246,9 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
     let format = output.unwrap_or_default();
     let act = async |name: &str, action: &str| during(action, clusters.act(name, action, None)).await;
     let (name, outcome) = match command {
-        Command::Create(_) | Command::List | Command::Advance(_) => unreachable!("`run` has carried it out"),
+        Command::Create(_) | Command::List | Command::Delete(_) | Command::Advance(_) => {
+            unreachable!("`dispatch` has carried it out")
+        }
         Command::Show(Named { name }) => return show(clusters, &name, output.unwrap_or(OutputFormat::Json)).await,
         Command::Health(Named { name }) => return health::report("TASK", &clusters.health(&name).await?, format),
         Command::Scale { cluster: Named { name }, node_count, nodepool } => {
@@ -252,11 +288,11 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
             (name, format!("is the current context in {}", file.display()))
         }
         Command::Load(flags) => return flags.run(clusters, format).await,
+        Command::Exec(flags) => return flags.run(clusters).await,
         Command::ExportLogs { cluster: Named { name }, folder } => {
             during("export", log_export::export(clusters, &name, &folder)).await?;
             (name, format!("has its logs in {}", folder.display()))
         }
-        Command::Delete(flags) => return delete(clusters, flags, format).await,
         Command::Backup(command) => return command.run(clusters, format).await,
         Command::Simulate(flags) => return simulate::run(clusters, &flags, format).await,
         Command::Cost { month, forecast } => {
@@ -300,20 +336,22 @@ async fn show(clusters: &Clusters<'_>, name: &str, format: OutputFormat) -> Resu
     print(&cluster, text, format)
 }
 
-async fn list(clusters: &Clusters<'_>, is_of_group: bool, format: OutputFormat) -> Result<()> {
+/// `of_root`: the user's further clusters.
+async fn list(clusters: &Clusters<'_>, is_of_group: bool, of_root: Vec<Value>, format: OutputFormat) -> Result<()> {
     let client = &clusters.session.client;
-    if is_of_group {
+    if is_of_group && of_root.is_empty() {
         client.call(Method::GET, &format!("/resourceGroups/{}", clusters.group), None).await?;
     }
     let mut found = if is_of_group { clusters.list().await? } else { client.all_clusters().await? };
     if format == OutputFormat::Table {
         clusters.mark_sleeping(&mut found).await;
     }
+    found.extend(of_root);
     print_clusters(&found, format)
 }
 
-/// All names are checked before the first cluster is deleted.
-async fn delete(clusters: &Clusters<'_>, flags: Delete, format: OutputFormat) -> Result<()> {
+/// All names are checked before the first cluster is deleted. `of_root`: those that root has deleted.
+async fn delete(clusters: &Clusters<'_>, flags: Delete, of_root: Vec<Value>, format: OutputFormat) -> Result<()> {
     if flags.all && !flags.ignore_not_found && clusters.group != DEFAULT_GROUP {
         clusters.session.client.call(Method::GET, &format!("/resourceGroups/{}", clusters.group), None).await?;
     }
@@ -335,6 +373,7 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, format: OutputFormat) ->
             }
         }
     }
+    found.extend(of_root);
     print_deleted(&found, format)
 }
 

@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kelson_commands::region::{ClusterConfig, NodeCapacity, Tier};
 use kelson_host::creation::Creation;
+use kelson_host::sudo;
 use serde_json::json;
 
 use super::names;
@@ -28,7 +29,7 @@ pub struct Create {
     /// Number of nodes of the first pool [default: 3, or 1 with --real].
     #[arg(long, visible_alias = "nodes", value_name = "N")]
     node_count: Option<u32>,
-    /// The nodes of the first pool run real containers. That needs root.
+    /// The nodes of the first pool run real containers. Missing programs are downloaded, and sudo provides root.
     #[arg(long)]
     real: bool,
     /// Folders with the programs of real nodes, searched before those of $KELSON_PROGRAM_DIR and $PATH.
@@ -60,7 +61,7 @@ pub struct Create {
     tier: Option<Tier>,
     /// The kubeconfig that gets the context [default: the first file of $KUBECONFIG that exists, or ~/.kube/config].
     #[arg(long, value_name = "FILE")]
-    kubeconfig: Option<PathBuf>,
+    pub kubeconfig: Option<PathBuf>,
     /// Change no kubeconfig.
     #[arg(long, conflicts_with = "kubeconfig")]
     no_context: bool,
@@ -79,9 +80,19 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
 }
 
 impl Create {
-    /// Reads the files that the flags name.
-    pub fn read(&self) -> Result<Creation> {
-        let creation = Creation::new(&self.name, self.config()?, self.retain)?;
+    /// Reads the files that the flags name. `has_data_dir`: the user has named the region, so root's is no choice.
+    pub fn read(&self, has_data_dir: bool) -> Result<Creation> {
+        if let Some(creation) = Creation::handed_over()? {
+            return creation.check_profile().map(|()| creation);
+        }
+        let config = self.config()?;
+        ensure!(
+            !has_data_dir || !config.profile.has_real_nodes() || sudo::is_root(),
+            "real nodes need root: leave --data-dir out, or run all commands for this region with sudo: {}",
+            sudo::command_line()
+        );
+
+        let creation = Creation::new(&self.name, config, self.retain)?;
         if self.no_context { Ok(creation) } else { creation.with_context_in(self.kubeconfig.as_deref()) }
     }
 

@@ -15,7 +15,7 @@ use crate::output::{self, OutputFormat};
 pub struct Load {
     /// Name of the cluster.
     #[arg(value_parser = names::parse)]
-    name: String,
+    pub name: String,
     /// Archives as `docker save` writes them, - for standard input; with --from, names of images.
     #[arg(value_name = "SOURCE", required = true)]
     sources: Vec<String>,

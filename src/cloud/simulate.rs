@@ -17,7 +17,7 @@ use crate::output::{self, OutputFormat};
 #[derive(Args)]
 pub struct Simulate {
     #[arg(value_parser = names::parse)]
-    name: String,
+    pub name: String,
     /// Manifests of workloads that are to run, too.
     #[arg(long, short = 'f', value_name = "FILE")]
     filename: Vec<PathBuf>,

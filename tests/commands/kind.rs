@@ -1,5 +1,8 @@
 //! The program under the name `kind`, with simulated nodes. `make kind` runs projects on real ones.
 
+mod downloads;
+pub mod mirror;
+
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
@@ -65,8 +68,10 @@ fn a_refusal_names_its_cause_and_starts_nothing() {
         ("create cluster --config six.yaml --image kindest/node:v1.20.0", "KELSON_KIND_SKIP=image,networking.ipFamily"),
         ("create cluster --name Big", "'Big' is not a valid cluster name"),
         ("create cluster --wait 60", "missing unit"),
-        ("build node-image --type release v1.36.0", "KELSON_PROGRAM_DIR"),
-        ("get kubeconfig --internal", "--internal is not supported"),
+        ("build node-image --type source v1.36.0", "KELSON_PROGRAM_DIR"),
+        ("build node-image ci/latest", "KELSON_PROGRAM_DIR"),
+        ("build node-image v1.20.0", "choose a version from"),
+        ("build node-image v1.36.0 --base-image mine", "no base image"),
     ] {
         let (status, _, error) = outcome(&mut kind(&user, line));
         assert!(status == 1 && error.contains(expected), "{line}: {error}");

@@ -1,6 +1,7 @@
 //! Creates a cluster that is ready for tests, for `kelson cluster create` and `kind`.
 
 use std::convert::Infallible;
+use std::ffi::OsStr;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,26 +14,30 @@ use kelson_kubectl::kubeconfig::{self, SearchPath};
 use kelson_kubectl::manifest::{self, Manifest};
 use kelson_process::progress::{self, Progress};
 use kelson_process::{listen, shutdown};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::component_flags::FlaggedSettings;
 use crate::images::{self, ImageSource};
-use crate::node_programs;
+use crate::{node_programs, sudo};
 
 /// Time between two counts of the nodes of a new cluster, and the time that each node adds: a count lists all of them.
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
 const COUNT_INTERVAL_PER_NODE: Duration = Duration::from_millis(2);
 
 /// What is to be created. All files are read and checked before anything starts.
+#[derive(Serialize, Deserialize)]
 pub struct Creation {
     name: String,
     document: Value,
     profile: TestProfile,
     images: Vec<PathBuf>,
-    manifests: Vec<Manifest>,
+    /// Each object with its file.
+    manifests: Vec<(PathBuf, Value)>,
     kubeconfig: Option<PathBuf>,
     replaces_context: bool,
     is_retained: bool,
+    #[serde(skip, default = "Instant::now")]
     begun: Instant,
 }
 
@@ -51,13 +56,22 @@ fn read_manifests(config: &ClusterConfig) -> Result<Vec<Manifest>> {
     Ok(manifests)
 }
 
+/// Leaves the mounts out whose source only root can see or create. [`Creation::check_profile`] has them.
+fn check_as_caller(profile: &TestProfile) -> Result<()> {
+    let mut reachable = profile.clone();
+    for pool in reachable.pools.values_mut() {
+        pool.mounts.retain(|mount| !sudo::is_out_of_reach(&mount.host_path));
+    }
+    kelson_vm::check_profile(&reachable)
+}
+
 impl Creation {
     /// A cluster without a context. `is_retained`: it stays if it refuses an image or a manifest.
     pub fn new(name: &str, mut config: ClusterConfig, is_retained: bool) -> Result<Creation> {
         let begun = Instant::now();
         // Mistakes in the file come before what the machine lacks.
         config.document()?;
-        kelson_vm::check_profile(&config.profile)?;
+        check_as_caller(&config.profile)?;
         let manifests = read_manifests(&config)?;
         for archive in &config.setup.images {
             ensure!(archive.is_file(), "the archive of images {} does not exist", archive.display());
@@ -79,12 +93,46 @@ impl Creation {
             document: config.document()?,
             profile: config.profile,
             images: config.setup.images,
-            manifests,
+            manifests: manifests.into_iter().map(|manifest| (manifest.file, manifest.object)).collect(),
             kubeconfig: None,
             replaces_context: false,
             is_retained,
             begun,
         })
+    }
+
+    /// What the caller has prepared, if this process runs for [`Creation::run_as_root`].
+    pub fn handed_over() -> Result<Option<Creation>> {
+        Ok(sudo::work()?.map(|work| serde_json::from_slice(&work)).transpose()?)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn profile(&self) -> &TestProfile {
+        &self.profile
+    }
+
+    /// Repeats the checks of the profile, with the rights of this process.
+    pub fn check_profile(&self) -> Result<()> {
+        kelson_vm::check_profile(&self.profile)
+    }
+
+    /// Whether the caller lacks the rights to create it.
+    pub fn needs_sudo(&self) -> bool {
+        self.profile.has_real_nodes() && !sudo::is_root()
+    }
+
+    /// Runs `kelson ARGUMENTS` as root. That command takes the cluster from [`Creation::handed_over`], because files
+    /// such as standard input can be read only once.
+    pub async fn run_as_root(&self, group: &str, arguments: &[impl AsRef<OsStr>]) -> Result<()> {
+        let name = &self.name;
+        let is_taken = sudo::own_names(group).await.iter().any(|own| own.eq_ignore_ascii_case(name));
+        ensure!(!is_taken, "the cluster {name} already exists, with simulated nodes");
+
+        eprintln!("starting the cluster as root, with sudo");
+        sudo::create(arguments, &serde_json::to_vec(self)?).await
     }
 
     /// Gives the cluster a context in this kubeconfig, or else in the user's.
@@ -173,7 +221,9 @@ impl Creation {
         if !self.manifests.is_empty() {
             eprintln!("applying {}", progress::count(self.manifests.len() as u64, "object"));
         }
-        clusters.access(&self.name).await?.prepare(&self.manifests).await?;
+        let manifests: Vec<Manifest> =
+            self.manifests.iter().cloned().map(|(file, object)| Manifest { file, object }).collect();
+        clusters.access(&self.name).await?.prepare(&manifests).await?;
         match &self.kubeconfig {
             Some(file) => clusters.add_context(&self.name, file).await,
             None => Ok(()),

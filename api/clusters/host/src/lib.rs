@@ -20,6 +20,8 @@
 //! |---|---|
 //! | [`component_flags`] | the gates and flags of a test cluster, as settings of its components |
 //! | [`creation`], [`images`], [`log_export`], [`upgrade_check`] | commands that use the files of a cluster |
+//! | [`node_programs`], [`downloads`] | the choice of the programs of real nodes; their download and cache |
+//! | [`sudo`] | root for the commands of a user with real nodes |
 //! | [`files`], [`logs`] | the kubeconfigs and logs in the folder of a cluster |
 //! | [`processes`] | the programs of a member and of the simulated nodes |
 
@@ -29,6 +31,7 @@ pub mod clients;
 pub mod clock_offset;
 pub mod component_flags;
 pub mod creation;
+pub mod downloads;
 pub mod feature_gates;
 pub mod files;
 pub mod images;
@@ -37,7 +40,7 @@ pub mod log_export;
 pub mod logs;
 mod machine;
 pub mod member_list;
-mod node_programs;
+pub mod node_programs;
 pub mod node_start;
 pub mod ports;
 pub mod processes;
@@ -45,6 +48,7 @@ mod region_folder;
 mod rotation;
 mod scratch;
 pub mod stores;
+pub mod sudo;
 pub mod upgrade_check;
 
 pub use machine::Machine;

@@ -36,7 +36,8 @@ pub struct Installation {
 impl Installation {
     /// Finds the server or node in `data_dir`, or else all of this machine.
     pub fn find(data_dir: Option<PathBuf>, mut program_dirs: Vec<PathBuf>) -> Result<Installation> {
-        ensure!(rustix::process::geteuid().is_root(), "only root can do this: use sudo");
+        let own = kelson_common::shell_words::quote_path(&std::env::current_exe()?);
+        ensure!(rustix::process::geteuid().is_root(), "only root can do this: use sudo {own}");
         let mut named = Vec::from_iter(data_dir.map(std::path::absolute).transpose()?);
         let is_whole_machine = named.is_empty();
         // `kelson server` reads its file with any --data-dir. One that cannot be read may have a location.

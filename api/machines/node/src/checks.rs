@@ -64,8 +64,11 @@ pub fn machine_with(
     let is_root = rustix::process::geteuid().is_root();
     let programs = NodePrograms::for_node(program_dirs, folder, endpoint);
     let found = programs.as_ref().map(drop).map_err(ToString::to_string);
+    // The PATH of sudo often lacks this program.
+    let own = std::env::current_exe().unwrap_or_else(|_| "kelson".into());
+    let with_sudo = format!("use sudo {}", kelson_common::shell_words::quote_path(&own));
     let mut findings = vec![
-        Finding::new("root", holds(is_root, "only root can run containers"), "use sudo"),
+        Finding::new("root", holds(is_root, "only root can run containers"), &with_sudo),
         Finding::new("programs", found, "install them, or name their folder with --program-dir"),
     ];
     if let (true, Ok(programs)) = (is_root, programs) {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tokio::io::AsyncWriteExt;
 
 use crate::files::NodeLayout;
@@ -71,7 +71,18 @@ impl NodePrograms {
         NodePrograms::search(given, external::choose(&NodeLayout { folder: folder.into() }, endpoint)?)
     }
 
+    /// The programs that [`NodePrograms::find`] lacks, each with the place to get it.
+    pub fn missing(given: &[PathBuf]) -> Vec<(&'static str, String)> {
+        NodePrograms::inspect(given, None).1
+    }
+
     fn search(given: &[PathBuf], endpoint: Option<RuntimeEndpoint>) -> Result<NodePrograms> {
+        let (programs, missing) = NodePrograms::inspect(given, endpoint);
+        ensure!(missing.is_empty(), "{}", explain(&missing));
+        Ok(programs)
+    }
+
+    fn inspect(given: &[PathBuf], endpoint: Option<RuntimeEndpoint>) -> (NodePrograms, Vec<(&'static str, String)>) {
         let path = std::env::var_os("PATH").unwrap_or_default();
         let given: Vec<PathBuf> = given.iter().cloned().chain(NodePrograms::packaged_folder()).collect();
         let system = std::env::split_paths(&path).chain(SYSTEM_FOLDERS.map(PathBuf::from));
@@ -96,12 +107,9 @@ impl NodePrograms {
         let has_all = |folder: &&PathBuf| NETWORK_PLUGINS.iter().all(|name| folder.join(name).is_file());
         let network = network_folders.iter().find(has_all);
         if network.is_none() {
-            missing.push(("bridge, host-local, portmap", NETWORK_PACKAGE.into()));
+            missing.extend(NETWORK_PLUGINS.map(|name| (name, NETWORK_PACKAGE.into())));
         }
-        match network {
-            Some(network) if missing.is_empty() => Ok(NodePrograms { folders, network: network.clone(), endpoint }),
-            _ => bail!("{}", explain(&missing)),
-        }
+        (NodePrograms { folders, network: network.cloned().unwrap_or_default(), endpoint }, missing)
     }
 
     /// The folder in which the packages have installed programs beside this one.
@@ -186,7 +194,10 @@ fn major(version: &str) -> u32 {
 fn explain(missing: &[(&str, String)]) -> String {
     let width = missing.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     let lines: String = missing.iter().map(|(name, source)| format!("\n  {name:width$}  {source}")).collect();
-    format!("a node with real containers needs programs that are neither in PATH nor in --program-dir:{lines}")
+    format!(
+        "a node with real containers needs programs that are neither in PATH nor in --program-dir. \
+         `kelson node download --to DIR` gets all but iptables, ip and umount:{lines}"
+    )
 }
 
 #[cfg(test)]

@@ -27,8 +27,9 @@ impl VmImage {
     pub fn check(&self, count: usize) -> Result<()> {
         ensure!(
             rustix::process::geteuid().is_root(),
-            "real VMs need root, for their namespaces and control groups. Start `kelson cloud` with sudo, or give the \
-             pool the tag kelson-vms=simulated"
+            "real VMs need root, for their namespaces and control groups. Start the region with `sudo {} cloud`, or \
+             give the pool the tag kelson-vms=simulated",
+            kelson_common::shell_words::quote_path(&std::env::current_exe()?)
         );
         NodePrograms::find(&self.program_folders)?;
         let folders = search_path();

@@ -1,4 +1,4 @@
-//! `kelson tools`: a directory with `kind` and `setup-envtest`, and the variables that make a Makefile use them.
+//! `kelson tools`: a directory with `kind`, `docker` and `setup-envtest`, and the variables for a Makefile.
 
 use std::path::{Path, PathBuf};
 
@@ -6,22 +6,22 @@ use anyhow::{Context, Result, ensure};
 use kelson_common::shell_words::quote_path;
 
 use super::links::link;
+use crate::kind::SUDO_VARIABLE;
 
 /// The value of `ENVTEST_VERSION`. kubebuilder's Makefile replaces `$(ENVTEST)` with a download, unless that is an
 /// absolute link to the regular file `$(ENVTEST)-$(ENVTEST_VERSION)`.
 const ENVTEST_VERSION: &str = "kelson";
-/// Keeps the user's kubeconfig and programs. The clusters are root's, as those of `sudo kelson cluster create`.
-const SUDO: &str = "sudo -E env PATH=\"$PATH:/usr/sbin:/sbin\" HOME=\"$HOME\" XDG_DATA_HOME=\"$(echo ~root)/.local/share\" \
-                    KELSON_KIND_OWNER=\"$(id -u):$(id -g)\" ";
 
-/// Creates the programs, and returns the settings for `eval`. With `uses_sudo`, `kind` runs as root.
+/// Creates the programs, and returns the settings for `eval`. With `uses_sudo`, all clusters of `kind` are root's.
 pub fn create(directory: &Path, uses_sudo: bool) -> Result<String> {
     std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
     let directory = directory.canonicalize()?;
     ensure!(std::env::join_paths([&directory]).is_ok(), "a directory on the PATH has no colon: choose another one");
     let own = quote_path(&std::env::current_exe().context("this program's path")?);
-    let sudo = if uses_sudo { SUDO } else { "" };
+    let sudo = if uses_sudo { format!("env {SUDO_VARIABLE}=true ") } else { String::new() };
     install(&directory, "kind", &format!("{sudo}{own}"))?;
+    // It passes most commands on to the user's Docker, so it never runs as root.
+    install(&directory, "docker", &own)?;
     let tool = quote_path(&install(&directory, "setup-envtest", &own)?);
 
     let directory = quote_path(&directory);

@@ -17,7 +17,7 @@ const GLOBAL: [ToolFlag; 3] = [
 const NAME: ToolFlag =
     ToolFlag::text("name", "NAME", "The cluster [env: KIND_CLUSTER_NAME] [default: kind]").short('n');
 const KUBECONFIG: ToolFlag = ToolFlag::text("kubeconfig", "FILE", "In place of $KUBECONFIG or ~/.kube/config");
-const INTERNAL: ToolFlag = ToolFlag::switch("internal", "Refused: clusters share no network");
+const INTERNAL: ToolFlag = ToolFlag::switch("internal", "With the address that nodes and pods of the network kind use");
 const VERSION: ToolFlag = ToolFlag::switch("version", "Print the version");
 const ALL: ToolFlag = ToolFlag::switch("all", "All clusters that kind has created").short('A');
 const ALL_CLUSTERS: ToolFlag = ToolFlag::switch("all-clusters", "Those of all clusters").short('A');
@@ -30,6 +30,13 @@ const CREATE: [ToolFlag; 6] = [
     ToolFlag::switch("retain", "Keep the cluster if its creation fails"),
     ToolFlag::text("wait", "DURATION", "Warn if the nodes take longer to be Ready. They are always waited for")
         .checked(|text| GoDuration::parse(text).map(drop).map_err(|error| error.to_string())),
+];
+
+const BUILD: [ToolFlag; 4] = [
+    ToolFlag::text("image", "IMAGE", "The name for `kind create cluster --image` [default: kindest/node:latest]"),
+    ToolFlag::text("type", "TYPE", "Only release is supported"),
+    ToolFlag::text("arch", "NAME", "Only that of this machine is supported"),
+    ToolFlag::text("base-image", "IMAGE", "Refused: nodes do not boot from an image"),
 ];
 
 type Flags = &'static [ToolFlag];
@@ -50,7 +57,8 @@ const fn command(path: &'static str, operands: &'static str, flags: Flags, about
 
 const COMMANDS: &[KindCommand] = &[
     command("kind", "", &[VERSION], "Kelson's test clusters, with the commands of kind"),
-    command("kind build", "", &[], "Refused: nodes do not boot from an image"),
+    command("kind build", "", &[], "Prepare a node image"),
+    command("kind build node-image", "VERSION", &BUILD, "Download the programs of a release, and give it a name"),
     command("kind completion", "SHELL", &[], "Print the completion script for bash, zsh, fish or powershell"),
     command("kind create", "", &[], "Create a cluster"),
     command("kind create cluster", "", &CREATE, "Create a cluster, and make it the current context"),
@@ -92,6 +100,8 @@ impl KindCommand {
 pub struct Invocation {
     pub command: &'static KindCommand,
     pub arguments: ToolArguments,
+    /// The arguments with which `kelson` does the same.
+    pub(super) words: Vec<String>,
 }
 
 impl Invocation {
@@ -117,16 +127,14 @@ impl Invocation {
         }
         others.extend(rest);
 
-        if command.path == "kind build" {
-            bail!("`kind build node-image` is not supported: put your kubelet and kube-proxy into KELSON_PROGRAM_DIR");
-        }
+        let words = std::iter::once("kind".into()).chain(arguments.iter().cloned()).collect();
         let arguments = ToolArguments::parse(&command.flags(), &others)?;
         if let Some(word) = arguments.operands.first().filter(|_| command.operands.is_empty()) {
             let similar = closest(word, command.children().map(KindCommand::name));
             let hint = similar.map(|similar| format!("; did you mean {similar}?")).unwrap_or_default();
             bail!("unknown command {word:?} for {:?}{hint}", command.path);
         }
-        Ok(Invocation { command, arguments })
+        Ok(Invocation { command, arguments, words })
     }
 
     pub fn path(&self) -> &'static str {

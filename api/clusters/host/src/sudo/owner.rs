@@ -1,4 +1,4 @@
-//! Gives the files that `kind` writes under sudo to the calling user.
+//! Gives the files that a command writes under sudo to the calling user.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use kelson_programs::flags::tool::variable;
 
-/// Variable with `UID:GID`. The script of `kelson tools --sudo` sets it.
-const VARIABLE: &str = "KELSON_KIND_OWNER";
+/// Variable with the caller's `UID:GID`.
+pub(super) const VARIABLE: &str = "KELSON_KIND_OWNER";
 
 /// Runs `write`, which creates `path` with its parents, or adds entries to it. Earlier files keep their owners.
 pub async fn for_caller(path: &Path, write: impl Future<Output = Result<()>>) -> Result<()> {

@@ -1,0 +1,3 @@
+import { run } from "./script.mjs";
+
+run("post.sh");

@@ -7,7 +7,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kelson_clusters::pool::RealVm;
 use kelson_common::sort;
 
@@ -105,11 +105,20 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     // A folder comes before the mounts in it.
     sort::by(&mut mounts, |one, other| one.node_path.cmp(&other.node_path));
     for mount in mounts {
-        bind(&mount.host_path, &root.at(&mount.node_path), mount.read_only)?;
+        let target = root.at(&mount.node_path);
+        ensure!(is_inside(root.0, &target), "{} leads through a link: mount at its target", mount.node_path.display());
+        bind(&mount.host_path, &target, mount.read_only)?;
     }
     switch_root(root.0).context("cannot switch to the root of the VM")?;
     std::fs::write("/proc/sys/kernel/hostname", &settings.vm.node.name).context("cannot set the host name")?;
     Ok(VmImage { program_folders, archives })
+}
+
+/// Whether the existing part of a path is below `root`. Until the root is switched, absolute links lead to the machine.
+fn is_inside(root: &Path, path: &Path) -> bool {
+    let existing = path.ancestors().find(|path| path.symlink_metadata().is_ok());
+    let resolved = existing.and_then(|path| path.canonicalize().ok());
+    resolved.zip(root.canonicalize().ok()).is_some_and(|(path, root)| path.starts_with(root))
 }
 
 /// Shares the system, and the folders that have programs of a node or the targets of their links. Returns the former.
@@ -241,5 +250,16 @@ mod tests {
             };
             assert_eq!((with("").len(), with("/topology")), (vcpus as usize, named));
         }
+    }
+
+    #[test]
+    fn no_mount_leaves_the_root_through_a_link() {
+        let [root, machine] = [0; 2].map(|_| tempfile::tempdir().unwrap());
+        std::fs::create_dir(root.path().join("run")).unwrap();
+        symlink("run", root.path().join("relative")).unwrap();
+        symlink(machine.path(), root.path().join("absolute")).unwrap();
+        symlink(machine.path().join("missing"), root.path().join("dangling")).unwrap();
+        let inside = |path| is_inside(root.path(), &root.path().join(path));
+        assert_eq!(["new/file", "relative/file", "absolute/file", "dangling"].map(inside), [true, true, false, false]);
     }
 }

@@ -179,7 +179,8 @@ impl Transfer {
         if kind == EntryKind::File {
             archive.entries()?.next().context("the node has sent nothing")??.unpack(path)?;
         } else {
-            if !path.is_dir() {
+            // An earlier copy may have left a link that the node has chosen.
+            if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
                 std::fs::create_dir(path)?;
             }
             // It writes nothing outside of the folder, whatever names and links the archive has.

@@ -88,7 +88,7 @@ start_registry() {
   # Steps push to the name from which nodes pull.
   [ "$EUID" = 0 ] || as_root=(sudo)
   grep -qxF "127.0.0.1 $registry_name" /etc/hosts ||
-    echo "127.0.0.1 $registry_name" | "${as_root[@]}" tee -a /etc/hosts >/dev/null
+    printf '\n127.0.0.1 %s\n' "$registry_name" | "${as_root[@]}" tee -a /etc/hosts >/dev/null
   # Tools such as Tilt read this ConfigMap (KEP-1755).
   kubectl ${INPUT_KUBECONFIG:+"--kubeconfig=$INPUT_KUBECONFIG"} --namespace=kube-public create configmap \
     local-registry-hosting --from-literal="localRegistryHosting.v1=host: \"$registry\""
@@ -103,6 +103,10 @@ set_up_kind() {
 
   # The end of the job also deletes a cluster that has failed or that a later step creates, but no earlier one.
   existing=$("$kind" get clusters)
+  # Real nodes are root's. If root's clusters cannot be listed, the name counts as taken.
+  if [ "${KELSON_KIND_NODES:-}" != simulated ]; then
+    existing+=$'\n'$(KELSON_KIND_SUDO=true "$kind" get clusters || echo "$name")
+  fi
   if [ "${INPUT_SKIPCLUSTERDELETION:-}" != true ] && ! grep -qxF -- "$name" <<<"$existing"; then
     echo "cluster=$name" >>"$GITHUB_STATE"
   fi

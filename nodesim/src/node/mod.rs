@@ -1,6 +1,8 @@
 //! VM and its agent: identity, capacity and allocated resources.
 
+mod extended;
 pub(crate) mod health;
+pub(crate) mod kwok;
 pub(crate) mod lease;
 mod repair;
 pub(crate) mod volumes;
@@ -19,12 +21,14 @@ use serde_json::{Map, Value, json};
 
 use crate::Millis;
 use crate::digest::{hex64, mix};
+use crate::node::extended::ExtendedResources;
 use crate::node::health::Health;
+use crate::node::kwok::KwokNode;
 use crate::node::lease::Lease;
 use crate::node::repair::NodeRepair;
 use crate::node::volumes::NodeVolumes;
 use crate::node::written_files::WrittenFiles;
-use crate::plan::resources::ResourceAmounts;
+use crate::plan::resources::{GPU, ResourceAmounts};
 use crate::plan::{HostPort, Plan};
 use crate::sources::SourceTable;
 use crate::view;
@@ -33,8 +37,14 @@ use crate::vm::size::{VmSize, allocatable_storage_bytes};
 
 /// Maximum number of images in a node's status, which is the kubelet's default.
 const MAX_IMAGES: usize = 50;
-/// The extended resource that the agent itself advertises.
-const GPU: &str = "nvidia.com/gpu";
+/// Most labels of a node beside those of its class.
+const USUAL_LABELS: usize = 10;
+const PROVIDER_PREFIX: &str =
+    "azure:///subscriptions/simulated/resourceGroups/kelson/providers/Microsoft.Compute/virtualMachines/";
+/// Annotation by which the API server recognizes a simulated node that has another provider ID.
+const SIMULATED: &str = "kelson.dev/simulated";
+/// An amount that no pods reach, and to which thresholds can be added.
+const UNLIMITED: i64 = i64::MAX / 2;
 
 /// What a kubelet reports while its container runtime has no network plugin.
 pub(crate) const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
@@ -56,6 +66,8 @@ pub(crate) struct Node {
     pub size: &'static VmSize,
     pub class: Arc<NodeClass>,
     pub options: VmOptions,
+    /// Set if a client has created the Node for KWOK. There is no VM then.
+    pub kwok: Option<Box<KwokNode>>,
     /// `status.declaredFeatures`.
     pub features: Arc<[&'static str]>,
     /// Time at which a pod installed the network plugin that `options` asks for.
@@ -86,6 +98,7 @@ pub(crate) struct Node {
     pub prefix: u8,
     addresses: [u64; 4],
     pub used: ResourceAmounts,
+    pub extended: Option<Box<ExtendedResources>>,
     pub pods: u32,
     pub host_ports: Vec<HostPort>,
     images: Vec<(u32, Millis)>,
@@ -120,6 +133,7 @@ impl Node {
             size,
             class,
             options: VmOptions::default(),
+            kwok: None,
             features: Arc::default(),
             plugin_installed: None,
             zone,
@@ -140,6 +154,7 @@ impl Node {
             prefix: 24,
             addresses: [0; 4],
             used: ResourceAmounts::default(),
+            extended: None,
             pods: 0,
             host_ports: Vec::new(),
             images: Vec::new(),
@@ -181,8 +196,11 @@ impl Node {
         }
     }
 
-    /// Returns the allocatable resources.
+    /// Returns the allocatable resources. KWOK neither refuses nor evicts pods, so its nodes have no limit here.
     pub fn allocatable(&self) -> ResourceAmounts {
+        if self.kwok.is_some() {
+            return ResourceAmounts { cpu: UNLIMITED, memory: UNLIMITED, storage: UNLIMITED, gpus: UNLIMITED };
+        }
         ResourceAmounts {
             cpu: self.size.allocatable_cpu_millis(),
             memory: self.size.allocatable_memory_bytes(self.class.max_pods) - self.class.system_memory(),
@@ -194,6 +212,9 @@ impl Node {
     /// Adds the resources of a pod. [`admission`](crate::pod::admission) checks them before.
     pub fn add_pod(&mut self, plan: &Plan) {
         self.used = self.used.plus(plan.requests);
+        for (name, amount) in &plan.extended_requests {
+            self.extended.get_or_insert_default().add_use(name, *amount);
+        }
         self.pods += 1;
         self.host_ports.extend(plan.host_ports.iter().cloned());
     }
@@ -201,6 +222,9 @@ impl Node {
     /// Removes the resources of a pod.
     pub fn remove_pod(&mut self, plan: &Plan, address: Option<Ipv4Addr>) {
         self.used = self.used.minus(plan.requests);
+        for (name, amount) in &plan.extended_requests {
+            self.extended.get_or_insert_default().add_use(name, -amount);
+        }
         self.pods = self.pods.saturating_sub(1);
         for port in &plan.host_ports {
             if let Some(at) = self.host_ports.iter().position(|known| known == port) {
@@ -282,18 +306,23 @@ impl Node {
 
     fn default_labels<'a>(&'a self, settings: &'a ClusterSettings) -> Vec<(&'a str, Cow<'a, str>)> {
         let pool = self.class.pool.as_str();
-        let mut labels: Vec<(&'a str, Cow<'a, str>)> = vec![
+        let mut labels: Vec<(&'a str, Cow<'a, str>)> = Vec::with_capacity(USUAL_LABELS + self.class.labels.len());
+        labels.extend([
             ("kubernetes.io/hostname", self.name.as_ref().into()),
             ("kubernetes.io/os", self.class.os.as_str().into()),
             ("kubernetes.io/arch", self.size.arch.into()),
             // Kubelets still set the names from before 1.14, and many published manifests select by them.
             ("beta.kubernetes.io/os", self.class.os.as_str().into()),
             ("beta.kubernetes.io/arch", self.size.arch.into()),
-            ("node.kubernetes.io/instance-type", self.size.name.into()),
-            ("topology.kubernetes.io/region", settings.region.as_ref().into()),
-            ("kubernetes.azure.com/agentpool", pool.into()),
-            ("agentpool", pool.into()),
-        ];
+        ]);
+        if self.options.provider_prefix.is_none() {
+            labels.extend([
+                ("node.kubernetes.io/instance-type", self.size.name.into()),
+                ("topology.kubernetes.io/region", settings.region.as_ref().into()),
+                ("kubernetes.azure.com/agentpool", pool.into()),
+                ("agentpool", pool.into()),
+            ]);
+        }
         if !self.zone.is_empty() {
             labels.push(("topology.kubernetes.io/zone", format!("{}-{}", settings.region, self.zone).into()));
         }
@@ -318,8 +347,17 @@ impl Node {
     /// Applies an update of the Node object.
     pub fn update(&mut self, node: view::Node, settings: &ClusterSettings) {
         self.exists = true;
-        self.uid = node.metadata.uid;
         self.ready = node.status.has_condition("Ready", true);
+        if !node.spec.pod_cidr.is_empty() {
+            self.set_pod_cidr(&node.spec.pod_cidr);
+        }
+        if let Some(kwok) = &mut self.kwok {
+            **kwok = KwokNode::of(&node, settings);
+            self.uid = node.metadata.uid;
+            return;
+        }
+
+        self.uid = node.metadata.uid;
         let own = self.default_labels(settings);
         let labels = node.metadata.labels;
         let same =
@@ -327,9 +365,6 @@ impl Node {
         self.labels = (!same).then(|| Box::new(labels));
         self.compare(&node.status, settings);
         self.taints = node.spec.taints.into();
-        if !node.spec.pod_cidr.is_empty() {
-            self.set_pod_cidr(&node.spec.pod_cidr);
-        }
     }
 
     /// Returns the Node object for the registration, including its status.
@@ -344,11 +379,14 @@ impl Node {
             "spec": {
                 "podCIDR": cidr,
                 "podCIDRs": [cidr],
-                "providerID": format!("azure:///subscriptions/simulated/resourceGroups/kelson/providers/Microsoft.Compute/virtualMachines/{}", self.name),
+                "providerID": format!("{}{}", self.options.provider_prefix.unwrap_or(PROVIDER_PREFIX), self.name),
             },
         });
         *api::Node::of_mut(&mut node).status_mut() = self.status(settings, images, now).into();
         *api::Node::of_mut(&mut node).metadata_mut().labels_mut() = Value::Object(labels).into();
+        if self.options.provider_prefix.is_some() {
+            *api::Node::of_mut(&mut node).metadata_mut().annotations_mut() = json!({SIMULATED: "true"}).into();
+        }
         if !self.class.taints.is_empty() {
             *api::Node::of_mut(&mut node).spec_mut().taints_mut() = json!(self.class.taints).into();
         }
@@ -357,6 +395,10 @@ impl Node {
 
     /// Returns the complete status.
     pub fn status(&self, settings: &ClusterSettings, images: &Images, now: Millis) -> Value {
+        if let Some(kwok) = &self.kwok {
+            return kwok.status(self.conditions(now), self.booted, settings);
+        }
+
         let capacity = self.capacity();
         let allocatable = self.allocatable();
         let amounts = |cpu: String, memory: i64, storage: i64| {

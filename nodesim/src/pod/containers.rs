@@ -63,7 +63,10 @@ impl Pod {
         let plan = &self.plan.containers[index];
         let image = context.images.id(&plan.image);
         let cached = context.node.image_ready_at(image);
+        // KWOK pulls no images.
+        let has_image = context.node.kwok.is_some() && context.simulation.rule(&plan.image, &plan.argv).is_none();
         let stage = match (image_error(plan, context.simulation), plan.pull, cached) {
+            _ if has_image => Stage::Creating { until: now + context.timings.start },
             (Some(ImageError::Invalid), _, _) => Stage::PullFailed { reason: "InvalidImageName", at: Millis::MAX },
             (_, _, Some(ready)) if ready <= now => Stage::Creating { until: now + context.timings.start },
             // An image of the settings counts as loaded.
@@ -122,6 +125,10 @@ impl Pod {
 
     fn start(&mut self, index: usize, context: &mut StepContext) {
         let now = context.now;
+        if self.awaits_services(index, context) {
+            self.containers[index].stage = Stage::Creating { until: now + context.timings.start };
+            return;
+        }
         let plan = self.plan.clone();
         let plan = &plan.containers[index];
         match self.check_policies(index, context).and_then(|()| plan.env.load(&self.key, context.sources)) {
@@ -134,6 +141,7 @@ impl Pod {
         }
 
         let outcome = self.begin_run(&environment, context.simulation, context.timings, context.simulation.strict);
+        self.watch_calls(index, context.sources);
         let container = &mut self.containers[index];
         container.error = None;
         if let Some(ended) = container.exited.take() {
@@ -155,7 +163,7 @@ impl Pod {
         }
         container.stage = Stage::Running(Running { since: now, exit, oom, on_term: outcome.on_term, post_start_done });
         let waits = plan.probes.iter().any(|probe| probe.kind == ProbeKind::Startup);
-        container.start_probes(&plan.probes, waits, now, post_start_done);
+        container.start_probes(&plan.probes, waits, context.simulation.probe_start(now), post_start_done);
         container.files = if self.plan.needs_files(index) { outcome.files.into() } else { Box::default() };
         (container.started, container.ready) = (false, false);
         self.record_normal(index, context, "Created", || format!("Container created: {}", plan.name));
@@ -221,7 +229,7 @@ impl Pod {
                 (ProbeKind::Startup, ProbeOutcome::Passed) => {
                     container.started = true;
                     // The other probes start now.
-                    container.start_probes(&plan.probes, false, running.since, now);
+                    container.start_probes(&plan.probes, false, context.simulation.probe_start(running.since), now);
                     return true;
                 }
                 (ProbeKind::Liveness, ProbeOutcome::Passed) => {}

@@ -1,8 +1,10 @@
 //! Tests of the complete simulator.
 
+mod calls;
 mod cluster;
 mod gateway;
 mod guesses;
+mod kwok;
 mod poll;
 mod repairs;
 mod skips;

@@ -74,7 +74,8 @@ fn a_cluster_of_kind_has_an_instance_type_and_shapes() {
     succeeds(create.env("KELSON_KIND_NODES", "simulated").env("KELSON_KIND_CLUSTER_FILE", "more.yaml"));
 
     assert_eq!(nodes(&user, &format!("{INSTANCE_TYPE}=m5.large"))[0]["metadata"]["name"], "kind-worker");
-    assert_eq!(shapes(&user, "agentpool=more"), [[3, 5 << 10, 0]]);
+    assert_eq!(shapes(&user, "kelson.dev/pool=more"), [[3, 5 << 10, 0]]);
+    assert!(nodes(&user, "agentpool").is_empty(), "a node of kind has no label of AKS");
 }
 
 #[test]

@@ -289,30 +289,48 @@ async fn transcript(cluster: &Cluster, seed: u64) -> Vec<String> {
     seen
 }
 
-#[tokio::test]
-async fn random_writes_end_alike_with_and_without_the_fast_paths() {
+/// Compares two transcripts of a seed, which is also the number of further admission plugins.
+async fn compare_transcripts(seed: usize) {
     let plugins = ["NodeRestriction", "NamespaceExists", "OwnerReferencesPermissionEnforcement"].map(String::from);
-    for seed in 0..=plugins.len() {
-        let mut transcripts = Vec::new();
-        for off in ["", "all"] {
-            let config = Config { enabled_admission_plugins: plugins[..seed].to_vec(), ..Config::default() };
-            let cluster = Cluster::with_paths(config, off, admission::table).await;
-            cluster.post(NODES, new_node("n0")).await.ok();
-            cluster.post(NODES, json!({"metadata": {"name": "n1"}})).await.ok();
-            cluster.get(NODES).await.ok();
-            let account = json!({"metadata": {"name": "default"}});
-            cluster.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
-            transcripts.push(transcript(&cluster, seed as u64).await);
+    let mut transcripts = Vec::new();
+    for off in ["", "all"] {
+        let config = Config { enabled_admission_plugins: plugins[..seed].to_vec(), ..Config::default() };
+        let cluster = Cluster::with_paths(config, off, admission::table).await;
+        cluster.post(NODES, new_node("n0")).await.ok();
+        cluster.post(NODES, json!({"metadata": {"name": "n1"}})).await.ok();
+        cluster.get(NODES).await.ok();
+        let account = json!({"metadata": {"name": "default"}});
+        cluster.post("/api/v1/namespaces/default/serviceaccounts", account).await.ok();
+        transcripts.push(transcript(&cluster, seed as u64).await);
 
-            for (name, count) in cluster.taken().await {
-                // The last plugin asks for the rights of the user for each write.
-                let is_admitted_alone = matches!(name.as_str(), "repeated_pod" | "members") && seed == plugins.len();
-                let is_taken = off.is_empty() && !is_admitted_alone;
-                assert_eq!(count > 0, is_taken, "seed {seed}, {name}");
-            }
-        }
-        for (fast, general) in transcripts[0].iter().zip(&transcripts[1]) {
-            assert_eq!(fast, general, "seed {seed}");
+        for (name, count) in cluster.taken().await {
+            // The last plugin asks for the rights of the user for each write.
+            let is_admitted_alone = matches!(name.as_str(), "repeated_pod" | "members") && seed == plugins.len();
+            let is_taken = off.is_empty() && !is_admitted_alone;
+            assert_eq!(count > 0, is_taken, "seed {seed}, {name}");
         }
     }
+    for (fast, general) in transcripts[0].iter().zip(&transcripts[1]) {
+        assert_eq!(fast, general, "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn random_writes_end_alike_with_and_without_the_fast_paths() {
+    compare_transcripts(0).await;
+}
+
+#[tokio::test]
+async fn random_writes_end_alike_when_nodes_are_restricted() {
+    compare_transcripts(1).await;
+}
+
+#[tokio::test]
+async fn random_writes_end_alike_when_namespaces_must_exist() {
+    compare_transcripts(2).await;
+}
+
+#[tokio::test]
+async fn random_writes_end_alike_when_owners_are_checked() {
+    compare_transcripts(3).await;
 }

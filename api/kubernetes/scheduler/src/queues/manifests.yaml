@@ -79,7 +79,8 @@ spec:
           spec:
             type: object
             properties:
-              minMember: {type: integer, format: int32, minimum: 1}
+              minMember: {type: integer, format: int32, minimum: 0}
+              minSubGroup: {type: integer, format: int32, minimum: 0}
               queue: {type: string}
               priorityClassName: {type: string}
               preemptibility: {type: string, enum: [preemptible, non-preemptible]}
@@ -90,10 +91,23 @@ spec:
                   requiredTopologyLevel: {type: string}
                   preferredTopologyLevel: {type: string}
               subGroups:
-                description: Not supported.
+                description: Pods name theirs by the label kai.scheduler/subgroup-name.
                 type: array
-                maxItems: 0
-                items: {type: object, x-kubernetes-preserve-unknown-fields: true}
+                items:
+                  type: object
+                  required: [name]
+                  properties:
+                    name: {type: string, minLength: 1}
+                    parent: {type: string}
+                    minMember: {type: integer, format: int32, minimum: 0}
+                    minSubGroup: {type: integer, format: int32, minimum: 0}
+                    topologyConstraint:
+                      type: object
+                      properties:
+                        topology: {type: string}
+                        requiredTopologyLevel: {type: string}
+                        preferredTopologyLevel: {type: string}
+              stalenessGracePeriod: {type: string, pattern: '^[-+]?(0|([0-9]*\.?[0-9]+(ns|us|µs|ms|s|m|h))+)$'}
               markUnschedulable: {type: boolean, description: Has no effect.}
               schedulingBackoff: {type: integer, description: Has no effect.}
               parallelism: {type: integer, description: Has no effect.}
@@ -154,7 +168,21 @@ rules:
 - {apiGroups: [scheduling.run.ai], resources: [queues/status, podgroups/status], verbs: [patch]}
 - {apiGroups: [kai.scheduler], resources: [topologies], verbs: [list, watch]}
 - {apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: [list, watch]}
-- {apiGroups: [batch], resources: [jobs], verbs: [list, watch]}
+# The pod grouper writes PodGroups, names them on pods, and reads the owners of pods.
+- {apiGroups: [scheduling.run.ai], resources: [podgroups], verbs: [get, create, update]}
+- {apiGroups: [""], resources: [pods], verbs: [patch]}
+- {apiGroups: [""], resources: [replicationcontrollers], verbs: [list, watch]}
+- {apiGroups: [apps], resources: [daemonsets, deployments, replicasets, statefulsets], verbs: [list, watch]}
+- {apiGroups: [batch], resources: [cronjobs, jobs], verbs: [list, watch]}
+- {apiGroups: [jobset.x-k8s.io], resources: [jobsets], verbs: [list, watch]}
+- {apiGroups: [leaderworkerset.x-k8s.io], resources: [leaderworkersets], verbs: [list, watch]}
+- {apiGroups: [ray.io], resources: [rayclusters, rayjobs, rayservices], verbs: [list, watch]}
+- apiGroups: [kubeflow.org]
+  resources: [jaxjobs, mpijobs, notebooks, pytorchjobs, tfjobs, xgboostjobs]
+  verbs: [list, watch]
+- {apiGroups: [trainer.kubeflow.org], resources: [trainjobs], verbs: [list, watch]}
+- {apiGroups: [argoproj.io], resources: [workflows], verbs: [list, watch]}
+- {apiGroups: [tekton.dev], resources: [pipelineruns, taskruns], verbs: [list, watch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -8,7 +8,7 @@ use kelson_wire::kube::{ApiError, Client};
 use serde_json::Value;
 
 /// The CustomResourceDefinitions, PriorityClasses and permissions of the plugin `Queues`, as YAML.
-pub const QUEUE_MANIFESTS: &str = include_str!("manifests.yaml");
+pub const QUEUE_MANIFESTS: &str = include_str!("../../chart/queues.yaml");
 
 const SEPARATOR: &str = "---\n";
 

@@ -168,6 +168,7 @@ rules:
 - {apiGroups: [scheduling.run.ai], resources: [queues/status, podgroups/status], verbs: [patch]}
 - {apiGroups: [kai.scheduler], resources: [topologies], verbs: [list, watch]}
 - {apiGroups: [scheduling.k8s.io], resources: [priorityclasses], verbs: [list, watch]}
+- {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [kelson-kai-scheduler], verbs: [get, update]}
 # The pod grouper writes PodGroups, names them on pods, and reads the owners of pods.
 - {apiGroups: [scheduling.run.ai], resources: [podgroups], verbs: [get, create, update]}
 - {apiGroups: [""], resources: [pods], verbs: [patch]}

@@ -54,8 +54,10 @@ pub use devices::objects::{
     DeviceSubRequest, EXTENDED_RESOURCE_CLAIM, NodeSelection, PodResourceClaim, ResourceClaim, ResourceSlice,
     SelectorLanguage,
 };
+pub use groups::gang::{Gang, GangError, Role, SubgroupSpec};
 pub use groups::membership::GroupId;
 pub use groups::request::{GroupFailure, GroupPlacement, GroupPreemption, GroupRequest};
+pub use groups::roster::Roster;
 pub use groups::trial::Trial;
 pub use nodes::ledger::NodeId;
 pub use nodes::selector::{NodeSelectorTerm, Operator, Requirement};

@@ -110,12 +110,23 @@ struct Candidate<'a> {
 }
 
 impl Trial<'_> {
-    /// Tries the levels in turn. A level that the group can do without must take all of its pods.
+    /// Places a group on the nodes that it may use.
     pub(super) fn place_in_smallest_domain(&mut self, request: &GroupRequest) -> Result<GroupPlacement, GroupFailure> {
         let mut within = request.within.clone();
         within.iter_mut().for_each(|nodes| nodes.sort_unstable());
+        self.part_attempts_left = request.max_part_attempts();
+        self.try_levels(request, within.as_deref(), self.is_final)
+    }
+
+    /// Tries the levels in turn, among sorted nodes. A level that the group can do without must take all of its pods.
+    pub(super) fn try_levels(
+        &mut self,
+        request: &GroupRequest,
+        within: Option<&[NodeId]>,
+        is_diagnosed: bool,
+    ) -> Result<GroupPlacement, GroupFailure> {
         let pods = &request.pods;
-        let attempt = Attempt { pods, needed: request.needed, nodes: within.as_deref(), is_diagnosed: self.is_final };
+        let attempt = Attempt { pods, needed: request.needed, nodes: within, is_diagnosed, parts: &request.parts };
 
         for level in 0..request.levels.len() {
             let labels = request.levels[level..].iter().chain(&request.outer_levels).cloned().collect();
@@ -124,7 +135,7 @@ impl Trial<'_> {
             let has_members = |nodes: &&[NodeId]| occupied.iter().all(|node| nodes.binary_search(node).is_ok());
             let mut domains: Vec<&[NodeId]> = all.iter().map(Vec::as_slice).filter(has_members).collect();
             let narrowed: Vec<Vec<NodeId>>;
-            if let Some(within) = &within {
+            if let Some(within) = within {
                 let is_allowed = |node: &NodeId| within.binary_search(node).is_ok();
                 narrowed = domains.iter().map(|nodes| nodes.iter().copied().filter(is_allowed).collect()).collect();
                 domains = narrowed.iter().map(Vec::as_slice).collect();
@@ -156,7 +167,7 @@ impl Trial<'_> {
         demand: &GroupDemand<'_>,
         domains: &[&[NodeId]],
     ) -> bool {
-        let attempt = Attempt { pods: &request.pods, needed, nodes: None, is_diagnosed: false };
+        let attempt = Attempt { pods: &request.pods, needed, nodes: None, is_diagnosed: false, parts: &request.parts };
         let mut candidates = Vec::new();
         for nodes in domains {
             let pods = demand.room(&self.state, nodes);

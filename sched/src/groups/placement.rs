@@ -26,6 +26,8 @@ pub(super) struct Attempt<'a> {
     /// Sorted nodes. `None` stands for all.
     pub nodes: Option<&'a [NodeId]>,
     pub is_diagnosed: bool,
+    /// Subgroups that choose a domain among the nodes.
+    pub parts: &'a [GroupRequest],
 }
 
 impl Cluster {
@@ -66,10 +68,15 @@ impl Cluster {
 impl Trial<'_> {
     /// Places enough pods or none. Nominated pods take their nodes first, unless the group then does not fit.
     pub(super) fn fill(&mut self, attempt: Attempt<'_>) -> Result<GroupPlacement, GroupFailure> {
+        if !attempt.parts.is_empty() {
+            return self.fill_parts(attempt);
+        }
         let before = self.assumed.len();
         let is_allowed = |node: &NodeId| attempt.nodes.is_none_or(|nodes| nodes.binary_search(node).is_ok());
         for pod in attempt.pods {
-            if let Some(node) = self.suspended.get(&pod.id).map(|nominee| nominee.node).filter(is_allowed) {
+            if let Some(node) = self.suspended.get(&pod.id).map(|nominee| nominee.node).filter(is_allowed)
+                && self.placed(pod.id).is_none()
+            {
                 self.place_on(pod, node);
             }
         }

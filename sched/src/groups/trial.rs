@@ -31,6 +31,8 @@ pub struct Trial<'a> {
     pub(super) is_final: bool,
     /// Claims that keep their devices, because the pods to place name them.
     pub(super) kept_claims: BTreeSet<Key>,
+    /// Number of placements of subgroups that the current request may still try.
+    pub(super) part_attempts_left: usize,
     removed: BTreeSet<PodId>,
     /// Number of pods that use a claim and are not removed. Counted when the first pod with claims is removed.
     claim_users: Option<FxHashMap<Key, usize>>,
@@ -48,6 +50,7 @@ impl Cluster {
             frees_devices: true,
             is_final: false,
             kept_claims: BTreeSet::new(),
+            part_attempts_left: 0,
             removed: BTreeSet::new(),
             claim_users: None,
         }

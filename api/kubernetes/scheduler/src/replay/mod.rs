@@ -14,6 +14,8 @@ mod objects;
 mod profiles;
 mod report;
 mod run;
+#[cfg(test)]
+mod settle;
 mod summary;
 mod table;
 #[cfg(test)]

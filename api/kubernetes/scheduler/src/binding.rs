@@ -122,12 +122,30 @@ pub enum EvictionCause {
     QueuePriority,
 }
 
+impl EvictionCause {
+    /// All results of [`EvictionCause::label`].
+    pub const LABELS: &[&str] = &["backfill", "partial_gang", "preempt", "priority", "reclaim"];
+
+    /// Returns the value of the label `cause` in metrics. A cause that KAI has too is named like its action.
+    pub fn label(self) -> &'static str {
+        match self {
+            EvictionCause::Pod | EvictionCause::Group => "priority",
+            EvictionCause::PartialGang => "partial_gang",
+            EvictionCause::Reclaim => "reclaim",
+            EvictionCause::Backfill => "backfill",
+            EvictionCause::QueuePriority => "preempt",
+        }
+    }
+}
+
 /// A pod to evict.
 #[derive(Clone, Debug)]
 pub struct Eviction {
     pub id: PodId,
     pub victim: Arc<PodView>,
     pub cause: EvictionCause,
+    /// The queue of the victim.
+    pub queue: Option<Arc<str>>,
     /// The uid of the pod or PodGroup that preempts, or the name of a partial gang or of a group without an object.
     pub preemptor: Arc<str>,
     /// Scheduler name of the pod that preempts.

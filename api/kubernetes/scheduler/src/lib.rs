@@ -31,6 +31,7 @@ mod reflectors;
 pub mod replay;
 #[cfg(test)]
 mod request_tests;
+mod requirements;
 mod retry;
 #[cfg(test)]
 mod scripted_api;
@@ -58,6 +59,7 @@ pub use crate::metrics::{Attempt, Metrics};
 use crate::quarantine::Quarantine;
 pub use crate::queues::installation::{QUEUE_MANIFESTS, QueueManifests};
 use crate::reflectors::Reflectors;
+pub use crate::requirements::Requirements;
 pub use crate::settings::{Config, Settings};
 use crate::updates::Updates;
 
@@ -163,6 +165,9 @@ async fn run_once(
         return;
     }
     tracing::info!("scheduler started");
+    if settings.extensions.queues().is_some() {
+        metrics.queues.begin();
+    }
     metrics.set_leading(true);
     metrics.set_syncing(false);
     Driver::new(client, settings, metrics.clone(), inbox, recovery).run(shutdown).await;

@@ -10,6 +10,8 @@ use kelson_wire::kube::write_undecodable_objects;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::queues::metrics::QueueMetrics;
+
 /// Result of a scheduling attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attempt {
@@ -110,7 +112,7 @@ struct Counts {
     sizes: Sizes,
 }
 
-/// Metrics of one scheduler. The number of time series depends only on the number of profiles.
+/// Metrics of one scheduler. The number of time series depends only on the numbers of profiles and Queues.
 #[derive(Debug)]
 pub struct Metrics {
     /// Names of the profiles.
@@ -118,6 +120,7 @@ pub struct Metrics {
     counts: Mutex<Counts>,
     leading: watch::Sender<bool>,
     is_syncing: AtomicBool,
+    pub(crate) queues: QueueMetrics,
 }
 
 impl Metrics {
@@ -146,6 +149,7 @@ impl Metrics {
             }),
             is_syncing: AtomicBool::new(false),
             leading: watch::Sender::new(false),
+            queues: QueueMetrics::default(),
             profiles,
         })
     }
@@ -236,6 +240,7 @@ impl Metrics {
     pub fn text(&self) -> String {
         let mut text = String::with_capacity(8 << 10);
         self.write(&mut TextWriter::new(&mut text));
+        self.queues.write(&mut TextWriter::new(&mut text));
         write_undecodable_objects(&mut text);
         kelson_wire::panics::write_metric(&mut text);
         text

@@ -17,6 +17,8 @@ use crate::updates::ChangeQueue;
 const SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between two requests for a resource that is not served yet.
 const PROBE_PERIOD: Duration = Duration::from_secs(2);
+/// Likewise for an optional resource that is forbidden. That is also the answer for an API that an old cluster lacks.
+const FORBIDDEN_PERIOD: Duration = Duration::from_secs(30);
 /// Resources that only change which of the valid placements is preferred. Scheduling starts without them after
 /// [`SYNC_TIMEOUT`], so that one undecodable object does not stop it.
 const PREFERENCES: [Gvr; 5] =
@@ -24,6 +26,13 @@ const PREFERENCES: [Gvr; 5] =
 
 /// Ends when a resource is listed.
 type Listed = BoxFuture<'static, ()>;
+
+/// What a request for a resource shows.
+enum Probe {
+    Served,
+    Forbidden,
+    Missing,
+}
 
 /// Running reflectors. They stop when this is dropped.
 pub struct Reflectors {
@@ -49,24 +58,31 @@ impl Reflectors {
         self.synced.push((gvr, Box::pin(async move { cache.wait_synced().await })));
     }
 
-    /// Starts a reflector for an optional resource. Does nothing if the API server does not have it or denies access.
+    /// Starts a reflector for an optional resource. Does nothing if the API server does not have it. A forbidden
+    /// one is followed as soon as it may be read.
     pub async fn follow_if_served<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>) {
-        if self.is_served(gvr).await {
-            self.follow(gvr, slot);
+        match self.probe(gvr).await {
+            Probe::Served => self.follow(gvr, slot),
+            Probe::Forbidden => self.follow_later(gvr, slot, FORBIDDEN_PERIOD),
+            Probe::Missing => {}
         }
     }
 
     /// Starts a reflector now, or as soon as the resource is defined and may be read.
     pub async fn follow_when_served<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>) {
-        if self.is_served(gvr).await {
-            return self.follow(gvr, slot);
+        match self.probe(gvr).await {
+            Probe::Served => self.follow(gvr, slot),
+            Probe::Forbidden | Probe::Missing => self.follow_later(gvr, slot, PROBE_PERIOD),
         }
+    }
+
+    fn follow_later<T: Keyed>(&mut self, gvr: Gvr, slot: &Arc<ChangeQueue<T>>, period: Duration) {
         let client = self.client.clone();
         let slot = slot.clone();
         let follow = async move {
             let page = ListParams { limit: 1, ..ListParams::default() };
             while client.list::<IgnoredAny>(&gvr, "", &page).await.is_err() {
-                tokio::time::sleep(PROBE_PERIOD).await;
+                tokio::time::sleep(period).await;
             }
             let mut late = Reflectors::new(client);
             late.follow(gvr, &slot);
@@ -75,23 +91,25 @@ impl Reflectors {
         self.reflectors.spawn(follow.boxed());
     }
 
-    async fn is_served(&mut self, gvr: Gvr) -> bool {
+    async fn probe(&mut self, gvr: Gvr) -> Probe {
         let page = ListParams { limit: 1, ..ListParams::default() };
         match self.client.list::<IgnoredAny>(&gvr, "", &page).await {
             Err(error) if error.is_not_found() => {
                 tracing::debug!(resource = gvr.resource, group = gvr.group, "not served, so not followed");
+                Probe::Missing
             }
             // API servers also return this code for resources that they do not have.
             Err(ApiError::Status { code: 403, .. }) if gvr == POD_GROUPS => {
                 tracing::debug!(resource = gvr.resource, group = gvr.group, "not allowed, so not followed");
+                Probe::Missing
             }
             Err(ApiError::Status { code: 403, message, .. }) => {
                 tracing::warn!(resource = gvr.resource, group = gvr.group, %message, "not allowed, so not followed");
+                Probe::Forbidden
             }
             // The reflector retries after all other errors.
-            _ => return true,
+            _ => Probe::Served,
         }
-        false
     }
 
     /// Waits until all reflectors have listed their resource.

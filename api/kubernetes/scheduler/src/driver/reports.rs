@@ -16,6 +16,7 @@ impl Driver {
             tracing::warn!(%error, pod = &*eviction.victim.meta().name, "pod not evicted");
             return self.model.eviction_failed(eviction.id, self.now());
         }
+        self.metrics.queues.evicted(eviction.queue.as_deref(), eviction.cause);
         let message = eviction.event_message();
         self.scheduled_events.record(&eviction.scheduler, &eviction.victim, "Normal", "Preempted", &message);
     }

@@ -85,10 +85,12 @@ impl Model {
             } else if let Some(group) = self.pod_groups.get_mut(preemptor) {
                 group.victims += 1;
             }
+            let job = self.queues.core.member(id).and_then(|member| self.queues.core.spec(member.job));
             self.evictions.push_back(Eviction {
                 id,
                 victim,
                 cause,
+                queue: job.map(|job| job.queue.clone()),
                 preemptor: uid.clone(),
                 scheduler: scheduler.clone(),
                 node: node.clone(),

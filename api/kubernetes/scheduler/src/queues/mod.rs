@@ -3,6 +3,7 @@
 pub mod gpus;
 pub mod installation;
 pub mod messages;
+pub mod metrics;
 pub mod settings;
 pub mod state;
 pub mod status;

@@ -75,6 +75,7 @@ impl JobTerms {
 #[derive(Debug)]
 pub struct QueueView {
     meta: ObjectMeta,
+    pub display_name: String,
     pub spec: QueueSpec,
     pub status: QueueStatus,
 }
@@ -100,6 +101,7 @@ convert::keyed!(
 
 #[json_view]
 struct RawQueue {
+    display_name: String,
     parent_queue: String,
     priority: Option<f64>,
     preempt_min_runtime: String,
@@ -150,7 +152,7 @@ impl From<raw::Object<'_, RawQueue, serde_json::Value>> for QueueView {
         spec.reclaim_after = millis(&raw.spec.reclaim_min_runtime);
         // A status of another writer must not hide the queue.
         let status = QueueStatus::deserialize(&raw.status).unwrap_or_default();
-        QueueView { meta: convert::meta(&raw.metadata), spec, status }
+        QueueView { meta: convert::meta(&raw.metadata), display_name: raw.spec.display_name, spec, status }
     }
 }
 

@@ -24,6 +24,7 @@ impl Model {
         let view = delta.latest();
         let name = &view.meta().name;
         self.queues.core.set_queue(name, delta.new.as_ref().map(|view| view.spec.clone()));
+        self.metrics.queues.set_queue(name, delta.new.as_ref().map(|view| &*view.display_name));
         self.queues.is_status_stale = true;
         if delta.new.is_none() {
             self.queues.statuses.remove(name);
@@ -117,6 +118,7 @@ impl Model {
         }
 
         let queues = self.queues.statuses.keys().filter_map(|name| core.queue(name));
+        self.metrics.queues.update(queues.clone());
         let mut children: BTreeMap<Option<&str>, Vec<String>> = BTreeMap::new();
         for queue in queues.clone() {
             children.entry(queue.spec.parent.as_deref()).or_default().push(queue.name.to_string());

@@ -27,6 +27,8 @@ pub(crate) struct GroupState {
     pub(super) by_pod: FxHashMap<PodId, GroupId>,
     /// Names of the claims for extended resources, which templates do not contain.
     pub(super) extended_claims: FxHashMap<PodId, Arc<str>>,
+    /// The least priority that a pod in a queue has as a victim.
+    pub(super) victim_priorities: FxHashMap<PodId, i32>,
     pub(super) domains: DomainIndex,
 }
 

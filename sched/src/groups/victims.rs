@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use rustc_hash::FxHashSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::cluster::Cluster;
 use crate::groups::membership::GroupId;
@@ -70,7 +70,14 @@ impl Cluster {
     /// Returns the priority of a placed pod as a victim.
     pub(crate) fn victim_priority(&self, pod: PodId) -> i32 {
         let of_group = self.groups.of_pod(pod).and_then(|(_, group)| group.priority);
-        of_group.or_else(|| Some(self.pods.get(pod)?.pod_state.priority)).unwrap_or(i32::MAX)
+        let own = of_group.or_else(|| Some(self.pods.get(pod)?.pod_state.priority)).unwrap_or(i32::MAX);
+        self.groups.victim_priorities.get(&pod).map_or(own, |least| own.max(*least))
+    }
+
+    /// Replaces the least priorities that pods have as victims.
+    pub(crate) fn set_victim_priorities(&mut self, priorities: FxHashMap<PodId, i32>) {
+        self.budgets_epoch += u64::from(self.groups.victim_priorities != priorities);
+        self.groups.victim_priorities = priorities;
     }
 
     /// Returns the start time of a placed pod. A pod that has not started counts as the youngest.

@@ -1,7 +1,6 @@
 //! Admission of jobs to the workers. A queue is charged before the workers see its pods, so they share no counter of a
 //! queue, and no interleaving of theirs passes a limit.
 
-use crate::queues::amounts::Amounts;
 use crate::queues::jobs::{Jobs, Unit};
 use crate::queues::tree::Excess;
 
@@ -21,7 +20,7 @@ pub(super) fn admit(jobs: &mut Jobs, unit: &Unit) -> bool {
 
 /// Takes back the charge of [`admit`], once the workers are done.
 pub(super) fn refund(jobs: &mut Jobs, unit: &Unit) {
-    jobs.charge(unit.queue, Amounts::default() - unit.request, unit.is_preemptible);
+    jobs.charge(unit.queue, -unit.request, unit.is_preemptible);
 }
 
 #[cfg(all(test, loom))]
@@ -32,7 +31,8 @@ mod loom_tests {
     use super::*;
     use crate::nodes::ledger::{ColumnAmount, ResourceLedger};
     use crate::pods::template::PodId;
-    use crate::queues::tree::QueueSpec;
+    use crate::queues::amounts::Amounts;
+    use crate::queues::queue::QueueSpec;
 
     #[test]
     fn two_workers_pass_neither_the_limit_of_a_queue_nor_the_capacity_of_a_node() {

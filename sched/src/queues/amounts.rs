@@ -1,6 +1,6 @@
 //! Amounts of the resources that queues share.
 
-use std::ops::{Add, AddAssign, Sub, SubAssign};
+use std::ops::{Add, AddAssign, Neg, Sub, SubAssign};
 
 /// Index of GPUs, in thousandths.
 pub const GPU: usize = 0;
@@ -12,6 +12,8 @@ pub const MEMORY: usize = 2;
 pub const RESOURCES: [usize; 3] = [GPU, CPU, MEMORY];
 /// A quota or limit that no sum of requests reaches.
 pub const UNLIMITED: i128 = 1 << 100;
+/// The whole of which [`Amounts::part_of`] returns a part.
+pub(super) const MILLION: i128 = 1_000_000;
 
 /// An amount of each resource. Requests have 64 bits, so their sums do not overflow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,6 +33,30 @@ impl Amounts {
     /// Returns the part of a request by which it competes with another one. Two jobs with GPUs compete only for GPUs.
     pub(super) fn against(self, other: Amounts) -> Amounts {
         if self.0[GPU] > 0 && other.0[GPU] > 0 { Amounts([self.0[GPU], 0, 0]) } else { self }
+    }
+
+    /// Returns the GPUs of a request that has some, else the whole request.
+    pub(super) fn leading(self) -> Amounts {
+        self.against(self)
+    }
+
+    /// Whether each resource of a request is available.
+    pub(super) fn covers(self, request: Amounts) -> bool {
+        request.resources().all(|resource| request.0[resource] <= self.0[resource])
+    }
+
+    /// Returns the largest part of `whole` in millionths, among the leading resources of `request`.
+    pub(super) fn part_of(self, whole: Amounts, request: Amounts) -> i128 {
+        let part = |resource: usize| self.0[resource] * MILLION / whole.0[resource].max(1);
+        request.leading().resources().map(part).max().unwrap_or(0)
+    }
+}
+
+impl Neg for Amounts {
+    type Output = Amounts;
+
+    fn neg(self) -> Amounts {
+        Amounts::default() - self
     }
 }
 

@@ -2,22 +2,23 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
+use crate::groups::gang::{Gang, Role};
 use crate::groups::request::GroupRequest;
+use crate::groups::roster::Roster;
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::Pod;
 use crate::pods::template::PodId;
 use crate::queues::amounts::Amounts;
-use crate::queues::tree::{Defect, Tree};
+use crate::queues::backlog::{Backlog, Rank};
+use crate::queues::queue::Defect;
+use crate::queues::tree::Tree;
 
 /// The id of a single pod, or one that the caller gives to a gang.
 pub type JobId = PodId;
-/// Order of jobs in a queue: priority, time of creation, id.
-pub(super) type Rank = (Reverse<i32>, u64, JobId);
 
 /// Settings of a single pod or a gang.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -36,6 +37,19 @@ pub struct JobSpec {
     pub levels: Vec<Arc<str>>,
     pub outer_levels: Vec<Arc<str>>,
     pub is_confined: bool,
+    /// The subgroups. Their minima replace `minimum`.
+    pub gang: Option<Arc<Gang>>,
+}
+
+impl JobSpec {
+    /// Whether a subgroup has a topology, so that the pods cannot be placed one by one.
+    pub(super) fn has_nested_topology(&self) -> bool {
+        self.gang.as_ref().is_some_and(|gang| gang.has_topology())
+    }
+
+    pub(super) fn has_topology(&self) -> bool {
+        !self.levels.is_empty() || self.has_nested_topology()
+    }
 }
 
 /// Stage of a pod.
@@ -68,6 +82,8 @@ pub struct Member {
     pub stage: Stage,
     /// Equal for pods that fit on the same nodes.
     pub shape: u64,
+    pub role: Role,
+    /// Time of creation of the job.
     pub created: u64,
     pub started: u64,
     /// Time after its start at which the pod is stopped.
@@ -79,6 +95,8 @@ pub struct Member {
     /// The current pass has placed the pod, and can still take that back.
     pub(super) is_starting: bool,
     pub(super) is_evicted: bool,
+    /// The current search has chosen the pod as a victim.
+    pub(super) is_lifted: bool,
     /// Time from which no job counts on the end of this terminating pod.
     pub(super) stuck_from: u64,
 }
@@ -93,6 +111,7 @@ impl Member {
             request,
             stage: Stage::Waiting,
             shape,
+            role: Role::default(),
             created: 0,
             started: 0,
             deadline: None,
@@ -100,6 +119,7 @@ impl Member {
             outlasted: 0,
             is_starting: false,
             is_evicted: false,
+            is_lifted: false,
             stuck_from: u64::MAX,
         }
     }
@@ -143,6 +163,9 @@ pub(super) struct Job {
     pub waiting: BTreeSet<PodId>,
     pub running: BTreeSet<PodId>,
     pub nominated: BTreeSet<PodId>,
+    pub roster: Roster,
+    /// Requests of the running pods that are not lifted.
+    pub held: Amounts,
     pub wait: Option<Wait>,
     /// The key of its backlog and its rank there, while it waits.
     pub listed: Option<(u64, Rank)>,
@@ -169,16 +192,6 @@ pub(super) struct Unit {
     pub is_preemptible: bool,
 }
 
-/// Waiting jobs of one queue that differ only in age. If the first cannot start, none can.
-#[derive(Debug, Default)]
-pub(super) struct Backlog {
-    pub jobs: BTreeSet<Rank>,
-    /// Jobs whose reason to wait is not reported yet.
-    pub unreported: BTreeSet<JobId>,
-    /// The reason that was last reported for all jobs, and the time.
-    pub reported: Option<(Wait, u64)>,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Jobs {
     pub tree: Tree,
@@ -191,8 +204,12 @@ pub(super) struct Jobs {
     /// Terminating and nominated pods.
     pub in_transit: BTreeMap<PodId, NodeId>,
     pub waiting_pods: usize,
+    /// Number of pods that have ended without an eviction.
+    pub ended_pods: u64,
+    /// Grows with each change of a placed pod.
+    pub version: u64,
     /// Jobs whose place in the backlogs may be out of date.
-    changed: BTreeSet<JobId>,
+    pub changed: BTreeSet<JobId>,
 }
 
 fn set<T: Ord>(set: &mut BTreeSet<T>, item: T, is_member: bool) {
@@ -208,13 +225,17 @@ impl Jobs {
     fn count(&mut self, id: PodId, is_added: bool) {
         let member = &self.members[&id];
         let Some(job) = self.jobs.get_mut(&member.job) else { return };
+        let amounts = if is_added { member.request } else { -member.request };
         match member.stage {
             Stage::Waiting => {
                 set(&mut job.waiting, id, is_added);
+                job.roster.set_waiting(id, member.role, is_added);
                 self.waiting_pods = if is_added { self.waiting_pods + 1 } else { self.waiting_pods - 1 };
             }
             Stage::Running(_) => {
                 set(&mut job.running, id, is_added);
+                job.roster.set_running(id, member.role, is_added);
+                job.held += amounts;
                 set(&mut self.running, (job.queue, job.spec.priority, id), is_added);
             }
             Stage::Nominated(node) | Stage::Terminating(node) if is_added => _ = self.in_transit.insert(id, node),
@@ -223,9 +244,9 @@ impl Jobs {
         set(&mut job.nominated, id, is_added && matches!(member.stage, Stage::Nominated(_)));
         if let Some(node) = member.stage.node() {
             set(&mut self.by_node, (node, id), is_added);
+            self.version += 1;
         }
 
-        let amounts = if is_added { member.request } else { Amounts::default() - member.request };
         self.tree.charge(job.queue, |usage| {
             match member.stage {
                 Stage::Waiting => usage.waiting += amounts,
@@ -253,6 +274,24 @@ impl Jobs {
         });
     }
 
+    /// Takes a running pod out of its gang for a search, or puts it back. The usage of its queue stays.
+    pub fn set_lifted(&mut self, id: PodId, is_lifted: bool) {
+        let Some(member) = self.members.get_mut(&id) else { return };
+        let Some(job) = self.jobs.get_mut(&member.job) else { return };
+        member.is_lifted = is_lifted;
+        job.roster.set_running(id, member.role, !is_lifted);
+        job.held += if is_lifted { -member.request } else { member.request };
+    }
+
+    /// Whether a gang has its minimum when these pods run too.
+    pub fn is_whole_with(&mut self, id: JobId, pods: &[PodId]) -> bool {
+        let Some(job) = self.jobs.get_mut(&id) else { return false };
+        pods.iter().for_each(|pod| job.roster.set_running(*pod, self.members[pod].role, true));
+        let is_whole = job.roster.is_whole();
+        pods.iter().for_each(|pod| job.roster.set_running(*pod, self.members[pod].role, false));
+        is_whole
+    }
+
     pub fn set_spec(&mut self, id: JobId, spec: &JobSpec) {
         let members = self.jobs.get(&id).map(|job| job.members.clone()).unwrap_or_default();
         members.iter().for_each(|pod| self.count(*pod, false));
@@ -262,6 +301,7 @@ impl Jobs {
         let job = self.jobs.entry(id).or_default();
         job.queue = self.tree.index(&spec.queue);
         job.spec = spec.clone();
+        job.roster = Roster::new(spec.gang.clone(), spec.minimum);
         job.wait = None;
         self.tree.queues[job.queue].jobs += 1;
         members.iter().for_each(|pod| self.count(*pod, true));
@@ -303,6 +343,7 @@ impl Jobs {
         job.members.remove(&id);
         if matches!(member.stage, Stage::Running(_) | Stage::Terminating(_)) && !member.is_evicted {
             self.tree.queues[job.queue].reversals = Default::default();
+            self.ended_pods += 1;
         }
         if job.members.is_empty() {
             self.tree.queues[job.queue].jobs -= 1;
@@ -324,13 +365,22 @@ impl Jobs {
 
     /// Returns the request for the placement of a unit.
     pub fn request(&self, unit: &Unit) -> GroupRequest {
-        let job = &self.jobs[&unit.job];
-        let mut request = GroupRequest::new(unit.pods.clone(), unit.pods.len());
-        if !job.spec.levels.is_empty() {
-            request.placed = job.running.iter().copied().collect();
+        self.request_for(unit.job, unit.pods.clone(), |id| self.members[&id].role)
+    }
+
+    /// Returns the request for pods that join the running ones of a job.
+    pub fn request_for(&self, id: JobId, pods: Vec<Pod>, role: impl Fn(PodId) -> Role) -> GroupRequest {
+        let job = &self.jobs[&id];
+        let needed = pods.len();
+        let mut request = GroupRequest::new(pods, needed);
+        if job.spec.has_topology() {
+            request.placed = job.running.iter().copied().filter(|pod| !self.members[pod].is_lifted).collect();
             request.levels = job.spec.levels.clone();
             request.outer_levels = job.spec.outer_levels.clone();
             request.is_confined = job.spec.is_confined;
+        }
+        if let Some(gang) = job.spec.gang.as_ref().filter(|gang| gang.has_topology()) {
+            request.set_subgroups(gang, role);
         }
         request
     }
@@ -338,12 +388,13 @@ impl Jobs {
     /// Returns the pods that start next. `None` if no pod waits, or if the gang waits for its victims.
     pub fn unit(&self, id: JobId) -> Option<Unit> {
         let job = self.jobs.get(&id).filter(|job| !job.waiting.is_empty())?;
-        if !job.nominated.is_empty() && job.running.len() < job.spec.minimum {
+        if !job.nominated.is_empty() && (!job.roster.is_whole() || job.spec.has_topology()) {
             return None;
         }
-        let needed = job.spec.minimum.saturating_sub(job.running.len()).max(1);
-        let taken = job.waiting.iter().take(if job.spec.is_indivisible { usize::MAX } else { needed });
-        let mut members: Vec<&Member> = taken.map(|pod| &self.members[pod]).collect();
+        let next = job.roster.next_start();
+        let is_complete = next.is_some();
+        let pods = next.filter(|_| !job.spec.is_indivisible).unwrap_or_else(|| job.waiting.iter().copied().collect());
+        let mut members: Vec<&Member> = pods.iter().map(|pod| &self.members[pod]).collect();
         members.sort_by_key(|member| Reverse(member.request.0));
         Some(Unit {
             job: id,
@@ -351,42 +402,8 @@ impl Jobs {
             pods: members.iter().map(|member| member.pod.clone()).collect(),
             request: members.iter().fold(Amounts::default(), |sum, member| sum + member.request),
             runtime: members.iter().map(|member| member.deadline.unwrap_or(u64::MAX)).max()?,
-            is_complete: members.len() >= needed,
+            is_complete,
             is_preemptible: job.spec.is_preemptible,
         })
-    }
-
-    /// Moves the changed jobs to their backlogs.
-    pub fn update_backlogs(&mut self) {
-        while let Some(id) = self.changed.pop_first() {
-            let place = self.unit(id).map(|unit| {
-                let job = &self.jobs[&id];
-                let mut hasher = DefaultHasher::new();
-                // A job with further pods has a backlog of its own, because these affect where it fits.
-                let own = (job.members.len() > unit.pods.len()).then_some(id);
-                (&job.spec, unit.request, unit.runtime, own).hash(&mut hasher);
-                unit.pods.iter().for_each(|pod| self.members[&pod.id].shape.hash(&mut hasher));
-                (hasher.finish(), (Reverse(job.spec.priority), self.members[&unit.pods[0].id].created, id))
-            });
-            self.list(id, place);
-        }
-    }
-
-    fn list(&mut self, id: JobId, place: Option<(u64, Rank)>) {
-        let Some(job) = self.jobs.get_mut(&id) else { return };
-        if let Some((key, rank)) = std::mem::replace(&mut job.listed, place)
-            && let Some(backlog) = self.backlogs.get_mut(&key)
-        {
-            backlog.jobs.remove(&rank);
-            backlog.unreported.remove(&id);
-            if backlog.jobs.is_empty() {
-                self.backlogs.remove(&key);
-            }
-        }
-        if let Some((key, rank)) = place {
-            let backlog = self.backlogs.entry(key).or_default();
-            backlog.jobs.insert(rank);
-            backlog.unreported.insert(id);
-        }
     }
 }

@@ -7,13 +7,27 @@ use std::ops::Bound;
 use rustc_hash::FxHashSet;
 
 use crate::queues::amounts::Amounts;
-use crate::queues::jobs::{JobId, Jobs, Rank, Unit};
-use crate::queues::tree::{ROOT, Tier};
+use crate::queues::backlog::Rank;
+use crate::queues::jobs::{JobId, Jobs, Unit};
+use crate::queues::queue::Tier;
+use crate::queues::tree::ROOT;
 
-/// Tier with the next job, priority and saturation of the queue, rank of that job, index of the queue.
-type Precedence = (Tier, Reverse<i32>, i128, Rank, usize);
+/// The position of a queue among its siblings. The least goes next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Precedence {
+    /// With the next job.
+    tier: Tier,
+    priority: Reverse<i32>,
+    load_with_job: i128,
+    load: i128,
+    allowance: [i128; 3],
+    created: u64,
+    next_job: Rank,
+    queue: usize,
+}
 
-/// A round tries each backlog until one of its jobs fails.
+/// A round tries each backlog until one of its jobs fails. It does so twice: jobs evict pods only after all jobs have
+/// had the free room, because a queue that can fill its share with free room needs no eviction.
 #[derive(Debug, Default)]
 pub(super) struct Round {
     /// For each queue, the next job of each backlog with the key of that backlog.
@@ -30,24 +44,27 @@ pub(super) struct Round {
     pub urgent: VecDeque<JobId>,
     /// Keys of the backlogs that have failed.
     pub failed: FxHashSet<u64>,
+    /// This is the second half of the round.
+    pub may_evict: bool,
 }
 
 impl Round {
-    pub fn new(jobs: &Jobs) -> Round {
+    pub fn new(jobs: &Jobs, may_evict: bool) -> Round {
         let queues = jobs.tree.queues.len();
         let mut round = Round {
             heads: vec![BTreeSet::new(); queues],
             children: vec![BTreeMap::new(); queues],
             keys: vec![None; queues],
             turns: 2 * jobs.waiting_pods,
+            may_evict,
             ..Round::default()
         };
         for (key, backlog) in &jobs.backlogs {
             let Some(rank) = backlog.jobs.first() else { continue };
-            let job = &jobs.jobs[&rank.2];
+            let job = &jobs.jobs[&rank.job];
             // A gang that runs in part, as after a crash between its bindings, is completed first.
-            if (1..job.spec.minimum).contains(&job.running.len()) || jobs.tree.queues[job.queue].defect.is_some() {
-                round.urgent.push_back(rank.2);
+            if job.roster.is_partial() || jobs.tree.queues[job.queue].defect.is_some() {
+                round.urgent.push_back(rank.job);
             } else {
                 round.heads[job.queue].insert((*rank, *key));
             }
@@ -63,12 +80,20 @@ impl Round {
             self.children[queue.parent].remove(&key);
         }
         let next = match self.heads[at].first() {
-            Some((rank, _)) => Some((*rank, jobs.unit(rank.2).map(|unit| unit.request).unwrap_or_default())),
-            None => self.children[at].first_key_value().map(|(key, request)| (key.3, *request)),
+            Some((rank, key)) => Some((*rank, jobs.backlogs.get(key).map(|one| one.request).unwrap_or_default())),
+            None => self.children[at].first_key_value().map(|(key, request)| (key.next_job, *request)),
         };
         if let Some((rank, request)) = next {
-            let tier = queue.tier(request.against(request), request);
-            let key = (tier, Reverse(queue.spec.priority), queue.saturation(request), rank, at);
+            let key = Precedence {
+                tier: queue.tier(request.leading(), request),
+                priority: Reverse(queue.spec.priority),
+                load_with_job: queue.load(request, request),
+                load: queue.load(request, Amounts::default()),
+                allowance: queue.allowance.0,
+                created: queue.spec.created,
+                next_job: rank,
+                queue: at,
+            };
             self.children[queue.parent].insert(key, request);
             self.keys[at] = Some(key);
         }
@@ -101,7 +126,7 @@ impl Round {
         jobs.tree.path(self.last).for_each(|queue| self.sort(jobs, queue));
         self.last = ROOT;
         while let Some((key, _)) = self.children[self.last].first_key_value() {
-            self.last = key.4;
+            self.last = key.queue;
         }
         let (rank, key) = self.heads[self.last].pop_first()?;
         if let Some(backlog) = jobs.backlogs.get(&key).filter(|_| !self.failed.contains(&key))
@@ -109,6 +134,6 @@ impl Round {
         {
             self.heads[self.last].insert((*next, key));
         }
-        Some(rank.2)
+        Some(rank.job)
     }
 }

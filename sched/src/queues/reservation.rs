@@ -6,8 +6,9 @@ use crate::cluster::Cluster;
 use crate::nodes::ledger::NodeId;
 use crate::pods::template::PodId;
 use crate::queues::jobs::{JobId, Jobs, Stage, Unit};
-use crate::queues::search::Search;
-use crate::queues::tree::{ROOT, Tier};
+use crate::queues::queue::Tier;
+use crate::queues::rights::{Means, Rights};
+use crate::queues::search::{NodeOrder, Search};
 
 /// Milliseconds before a job that would not even fit on drained nodes is considered again.
 const RETRY: u64 = 30_000;
@@ -44,8 +45,9 @@ impl Reservation {
         let outranks = match unit.queue == holder.queue {
             true => jobs.jobs[&unit.job].spec.priority > holder.spec.priority,
             false => {
-                jobs.tree.tier_against(unit.queue, holder.queue, unit.request.against(self.unit.request))
-                    == Tier::Guaranteed
+                let request = unit.request.against(self.unit.request);
+                // A job that is not preemptible is within the quotas of all levels.
+                !unit.is_preemptible || jobs.tree.tier_against(unit.queue, holder.queue, request) == Tier::Guaranteed
             }
         };
         if outranks {
@@ -99,7 +101,7 @@ impl Reservations {
         }
         let is_possible = unit.request.resources().all(|at| {
             let limits = jobs.tree.path(unit.queue).map(|queue| jobs.tree.queues[queue].spec.limit);
-            limits.chain([jobs.tree.queues[ROOT].share]).all(|bound| unit.request.0[at] <= bound.0[at])
+            limits.chain([jobs.tree.capacity(unit.queue)]).all(|bound| unit.request.0[at] <= bound.0[at])
         });
         if !is_possible {
             return;
@@ -136,9 +138,8 @@ impl Reservations {
             self.withdraw(queue, id);
             return 0;
         };
-        let mut search = Search::new(jobs, &unit, now);
-        search.is_reservation = true;
-        let plan = search.run(cluster, &mut VecDeque::new());
+        let mut search = Search::new(jobs, &unit, Rights::new(Means { waits: true, ..Means::default() }, now));
+        let plan = search.run(cluster, &mut NodeOrder::new());
         let work = search.work;
         let Some(plan) = plan else {
             jobs.jobs.entry(id).and_modify(|job| job.reserves_from = now + RETRY);
@@ -148,7 +149,7 @@ impl Reservations {
 
         let is_borrower = |id: &PodId| jobs.members[id].lender == Some(unit.pods[0].id);
         let borrowers = jobs.running.iter().map(|(_, _, id)| *id).filter(is_borrower).collect();
-        let mut blockers: Vec<PodId> = plan.victims.into_iter().flat_map(|(pods, _)| pods).collect();
+        let mut blockers: Vec<PodId> = plan.victims.into_iter().flat_map(|victims| victims.pods).collect();
         // Borrowers that alone are in the way have come under a guarantee, and end in their own time.
         if !blockers.iter().all(is_borrower) {
             blockers.retain(|id| !is_borrower(id));

@@ -1,6 +1,5 @@
 //! The state of all queues, its updates, and the pace of the rounds.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -10,9 +9,11 @@ use crate::pods::template::PodId;
 use crate::queues::amounts::Amounts;
 use crate::queues::jobs::{JobId, JobSpec, Jobs, Member, Stage, Wait};
 use crate::queues::order::Round;
-use crate::queues::pass::{Nomination, Outcome, Pass};
-use crate::queues::reservation::Reservations;
-use crate::queues::tree::{Queue, QueueSpec};
+use crate::queues::outsiders;
+use crate::queues::pacing::Pacing;
+use crate::queues::pass::{Claims, Outcome, Pass};
+use crate::queues::queue::{Queue, QueueSpec};
+use crate::queues::rules::Rules;
 
 /// Milliseconds after which waiting jobs are tried again without a change. Minimum runtimes and timeouts end unnoticed.
 const IDLE_PERIOD: u64 = 10_000;
@@ -23,9 +24,9 @@ const MAX_PAUSE: u64 = 2_000;
 #[derive(Debug, Default)]
 pub struct Queues {
     jobs: Jobs,
-    reservations: Reservations,
-    nominations: Vec<Nomination>,
-    capacity: Amounts,
+    claims: Claims,
+    /// The version of the jobs for which the cluster knows the protected pods.
+    protected_version: Option<u64>,
     round: Option<Round>,
     /// Estimated work of the current round, in microseconds.
     work: usize,
@@ -36,8 +37,14 @@ pub struct Queues {
 impl Queues {
     /// Creates an empty state. A reservation without progress for `reservation_timeout` goes to the next job.
     pub fn new(reservation_timeout: u64) -> Queues {
+        Queues::with_rules(Rules { reservation_timeout, ..Rules::default() })
+    }
+
+    /// Creates an empty state with all settings.
+    pub fn with_rules(rules: Rules) -> Queues {
         let mut queues = Queues::default();
-        queues.reservations.timeout = reservation_timeout;
+        queues.claims.reservations.timeout = rules.reservation_timeout;
+        queues.claims.pacing = Pacing::new(rules);
         queues
     }
 
@@ -47,9 +54,19 @@ impl Queues {
         self.has_changed |= self.jobs.tree.is_stale;
     }
 
-    /// Sets what the top queues share.
+    /// Sets what the top queues without a pool share.
     pub fn set_capacity(&mut self, capacity: Amounts) {
-        self.has_changed |= std::mem::replace(&mut self.capacity, capacity) != capacity;
+        self.set_pool_capacity(None, capacity);
+    }
+
+    /// Sets what the top queues of a pool share. `None` stands for the nodes of no pool.
+    pub fn set_pool_capacity(&mut self, pool: Option<&Arc<str>>, capacity: Amounts) {
+        let capacities = &mut self.jobs.tree.capacities;
+        let before = match capacity == Amounts::default() {
+            true => capacities.remove(&pool.cloned()),
+            false => capacities.insert(pool.cloned(), capacity),
+        };
+        self.has_changed |= before.unwrap_or_default() != capacity;
     }
 
     /// Notes a change of the cluster after which a waiting job may fit.
@@ -59,7 +76,7 @@ impl Queues {
 
     /// Notes that a node is removed, or may reject pods that it accepted.
     pub fn node_changed(&mut self, node: NodeId) {
-        self.has_changed |= self.reservations.current.take_if(|held| held.nodes.contains(&node)).is_some();
+        self.has_changed |= self.claims.reservations.current.take_if(|held| held.nodes.contains(&node)).is_some();
     }
 
     /// Adds or updates a pod, and sets the spec of its job. A pod that stays on its node keeps its time of start.
@@ -74,7 +91,8 @@ impl Queues {
         }
         if let Some(known) = self.member(id) {
             let stage = if matches!(known.stage, Stage::Nominated(_)) { Stage::Waiting } else { known.stage };
-            let is_same = (stage, known.request, known.deadline) == (member.stage, member.request, member.deadline);
+            let terms = |one: &Member| (one.request, one.deadline, one.role, one.created);
+            let is_same = stage == member.stage && terms(known) == terms(&member);
             let has_same_class = known.shape == member.shape && Arc::ptr_eq(&known.pod.class, &member.pod.class);
             if is_same && !is_new_spec && (stage != Stage::Waiting || has_same_class) {
                 return;
@@ -105,7 +123,10 @@ impl Queues {
 
     /// Returns the time from which [`Queues::schedule`] has something to do.
     pub fn next_wake(&self) -> Option<u64> {
-        if self.jobs.waiting_pods == 0 && self.nominations.is_empty() && self.reservations.current.is_none() {
+        if self.jobs.waiting_pods == 0
+            && self.claims.nominations.is_empty()
+            && self.claims.reservations.current.is_none()
+        {
             return None;
         }
         Some(self.paused_until + if self.has_changed || self.round.is_some() { 0 } else { IDLE_PERIOD })
@@ -113,27 +134,48 @@ impl Queues {
 
     /// Brings the hierarchy and the shares up to date.
     pub fn update_shares(&mut self) {
-        self.has_changed |= self.round.take_if(|_| self.jobs.tree.is_stale).is_some();
-        self.jobs.tree.divide(self.capacity);
+        if self.jobs.tree.is_stale {
+            self.has_changed |= self.round.take().is_some();
+            self.protected_version = None;
+            // An edit of a queue can change the reason of any job.
+            self.jobs.backlogs.values_mut().for_each(|backlog| backlog.reported = None);
+        }
+        self.jobs.tree.divide();
+    }
+
+    /// Keeps pods without a queue from preempting the pods that are guaranteed. Call it before each such preemption.
+    /// It examines all running pods if one has changed since the last call.
+    pub fn protect_guarantees(&mut self, cluster: &mut Cluster) {
+        if self.jobs.tree.is_stale {
+            self.update_shares();
+        }
+        if self.protected_version.replace(self.jobs.version) != Some(self.jobs.version) {
+            cluster.set_victim_priorities(outsiders::victim_priorities(&self.jobs));
+        }
     }
 
     /// Begins or continues a round. It stops after about `limit` pods, or after a bounded amount of work.
     pub fn schedule(&mut self, cluster: &mut Cluster, limit: usize, now: u64) -> Outcome {
         self.update_shares();
+        self.jobs.tree.note_waiting(now);
         self.jobs.update_backlogs();
+        self.claims.pacing.observe(&self.jobs, now);
+        let nominated = outsiders::release_room(&self.claims.nominations, cluster);
         let is_new = self.round.is_none();
         if is_new {
             self.has_changed = false;
             self.work = self.jobs.tree.order.len();
         }
-        let round = self.round.get_or_insert_with(|| Round::new(&self.jobs));
-        let mut pass = Pass::new(&mut self.jobs, cluster, round, &mut self.reservations, &mut self.nominations, now);
+        let round = self.round.get_or_insert_with(|| Round::new(&self.jobs, false));
+        let mut pass = Pass::new(&mut self.jobs, cluster, round, &mut self.claims, now);
         pass.resume();
         let is_done = pass.run(limit);
         self.work += pass.work;
         let outcome = pass.outcome;
         let has_acted = pass.has_acted;
         outcome.started.keys().for_each(|id| self.jobs.confirm(*id));
+        outsiders::keep_room(&self.claims.nominations, &nominated, cluster);
+        self.jobs.tree.note_waiting(now);
 
         // A start or an eviction can give a job that has failed a right to evict.
         self.has_changed |= has_acted;
@@ -180,13 +222,15 @@ impl Queues {
     /// Returns for the queues with waiting jobs the first of them, and its reason.
     pub fn first_waiting(&self) -> impl Iterator<Item = (&Arc<str>, JobId, &Wait)> {
         let mut first = BTreeMap::new();
-        let nominated = self.nominations.iter().map(|one| (Reverse(i32::MAX), 0, one.unit.job));
-        let heads = self.jobs.backlogs.values().filter_map(|backlog| backlog.jobs.first().copied());
-        for rank in nominated.filter(|rank| self.jobs.jobs.contains_key(&rank.2)).chain(heads) {
-            let best = first.entry(self.jobs.jobs[&rank.2].queue).or_insert(rank);
-            *best = rank.min(*best);
+        // Nominated jobs have no rank, and so come first.
+        let nominated = self.claims.nominations.iter().map(|one| (None, one.unit.job));
+        let heads = self.jobs.backlogs.values().filter_map(|backlog| backlog.jobs.first());
+        for place in nominated.chain(heads.map(|rank| (Some(*rank), rank.job))) {
+            let Some(job) = self.jobs.jobs.get(&place.1) else { continue };
+            let best = first.entry(job.queue).or_insert(place);
+            *best = place.min(*best);
         }
-        first.into_values().filter_map(|(_, _, id)| {
+        first.into_values().filter_map(|(_, id)| {
             let job = &self.jobs.jobs[&id];
             Some((&job.spec.queue, id, job.wait.as_ref()?))
         })
@@ -194,6 +238,6 @@ impl Queues {
 
     /// Returns the job that holds the reservation, and the time by which it starts if deadlines determine one.
     pub fn reservation(&self) -> Option<(JobId, Option<u64>)> {
-        self.reservations.current.as_ref().map(|held| (held.unit.job, held.start_by))
+        self.claims.reservations.current.as_ref().map(|held| (held.unit.job, held.start_by))
     }
 }

@@ -3,132 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::queues::amounts::{Amounts, GPU, RESOURCES, UNLIMITED};
-use crate::queues::reversals::Reversals;
+use crate::queues::amounts::{Amounts, RESOURCES, UNLIMITED};
+use crate::queues::queue::{Defect, Queue, QueueSpec, Tier, Usage};
 use crate::queues::shares::{Sibling, divide};
 
 /// Index of the cluster, which is the parent of the top queues.
 pub(super) const ROOT: usize = 0;
 /// Most levels of queues.
 pub const MAX_DEPTH: usize = 16;
-
-/// Settings of a queue. Times are in milliseconds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct QueueSpec {
-    pub parent: Option<Arc<str>>,
-    pub quota: Amounts,
-    pub limit: Amounts,
-    /// Weights for what exceeds the quotas, among siblings of one priority.
-    pub weight: Amounts,
-    pub priority: i32,
-    /// Time after its start in which a pod is not evicted for its own queue. `None` takes that of the parent.
-    pub preempt_after: Option<u64>,
-    /// Likewise for a sibling of this queue.
-    pub reclaim_after: Option<u64>,
-}
-
-/// Reason why a queue starts no jobs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Defect {
-    Missing,
-    MissingAncestor(Arc<str>),
-    /// The ancestors form a cycle, or more than [`MAX_DEPTH`] levels.
-    Cycle,
-    HasChildren,
-}
-
-/// Requests of pods, by their stage.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Usage {
-    pub waiting: Amounts,
-    /// Pods that start when their victims have left.
-    pub nominated: Amounts,
-    pub running: Amounts,
-    pub terminating: Amounts,
-    /// The part of `nominated` and `running` that cannot be evicted.
-    pub non_preemptible: Amounts,
-    /// The part of `running` that the current pass has placed.
-    pub(super) starting: Amounts,
-}
-
-impl Usage {
-    /// Returns what counts against the share.
-    pub fn allocated(&self) -> Amounts {
-        self.running + self.nominated
-    }
-
-    fn add(&mut self, other: &Usage) {
-        self.waiting += other.waiting;
-        self.nominated += other.nominated;
-        self.running += other.running;
-        self.terminating += other.terminating;
-        self.non_preemptible += other.non_preemptible;
-    }
-}
-
-/// How much a queue uses, from the strongest right to the weakest.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Tier {
-    Guaranteed,
-    FairShare,
-    OverShare,
-}
-
-/// A queue that exists, or that a job names.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Queue {
-    pub name: Arc<str>,
-    pub spec: QueueSpec,
-    pub defect: Option<Defect>,
-    /// Usage of the queue and its descendants.
-    pub usage: Usage,
-    /// The part of the quota that is in demand and that the parent can provide.
-    pub guarantee: Amounts,
-    /// The fair share, which includes the guarantee.
-    pub share: Amounts,
-    pub(super) parent: usize,
-    pub(super) jobs: usize,
-    pub(super) reversals: Reversals,
-    exists: bool,
-    children: Vec<usize>,
-    own_usage: Usage,
-    demand: Amounts,
-}
-
-impl Queue {
-    /// Returns the tier of a job if the queue has allocated `added` more. CPU and memory of a job with GPUs count only
-    /// if the queue has a quota of them.
-    pub(super) fn tier(&self, request: Amounts, added: Amounts) -> Tier {
-        let allocated = self.usage.allocated() + added;
-        let counts = |at: &usize| *at == GPU || request.0[GPU] == 0 || (1..UNLIMITED).contains(&self.spec.quota.0[*at]);
-        let tier = |at: usize| match allocated.0[at] {
-            amount if amount <= self.guarantee.0[at] => Tier::Guaranteed,
-            amount if amount <= self.share.0[at] => Tier::FairShare,
-            _ => Tier::OverShare,
-        };
-        request.resources().filter(counts).map(tier).max().unwrap_or(Tier::OverShare)
-    }
-
-    /// Returns the used part of the share in millionths: of GPUs if they are requested, else of the dominant resource.
-    pub(super) fn saturation(&self, request: Amounts) -> i128 {
-        let of = |at: usize| (self.usage.allocated().0[at] * 1_000_000).checked_div(self.share.0[at]);
-        request.against(request).resources().map(|at| of(at).unwrap_or(i128::MAX)).max().unwrap_or(0)
-    }
-
-    pub(super) fn is_below_share(&self, request: Amounts) -> bool {
-        self.saturation(request) < 1_000_000
-    }
-
-    /// Whether the parent cannot provide the part of the quota that is in demand.
-    pub fn is_oversubscribed(&self) -> bool {
-        let quota = self.spec.quota.0;
-        RESOURCES.into_iter().any(|at| quota[at] < UNLIMITED && self.guarantee.0[at] < quota[at].min(self.demand.0[at]))
-    }
-}
+/// The smallest part of the surplus that a queue gets: a GPU, a thousandth of a CPU, a byte.
+const SHARE_UNITS: [i128; 3] = [1000, 1, 1];
 
 /// A bound that a request would pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +21,14 @@ pub(super) struct Excess {
     pub resource: usize,
     /// The bound is the quota, which binds jobs that are not preemptible. Otherwise it is the limit.
     pub is_quota: bool,
+}
+
+/// Nodes that some top queues share.
+#[derive(Debug, Default)]
+struct Pool {
+    name: Option<Arc<str>>,
+    top_queues: Vec<usize>,
+    usage: Usage,
 }
 
 /// All queues. A queue keeps its index while it exists or has jobs.
@@ -148,6 +40,9 @@ pub(super) struct Tree {
     pub order: Vec<usize>,
     /// The links do not match the specs.
     pub is_stale: bool,
+    /// What each pool provides. Empty pools have no entry.
+    pub capacities: BTreeMap<Option<Arc<str>>, Amounts>,
+    pools: Vec<Pool>,
     free: Vec<usize>,
 }
 
@@ -158,6 +53,8 @@ impl Default for Tree {
             by_name: BTreeMap::new(),
             order: vec![ROOT],
             is_stale: false,
+            capacities: BTreeMap::new(),
+            pools: vec![Pool::default()],
             free: Vec::new(),
         }
     }
@@ -201,9 +98,52 @@ impl Tree {
         self.path(queue).any(|at| at == ancestor)
     }
 
-    /// Returns the tier with which a new job competes with another queue: that of the level where their paths part.
+    /// Returns the queue on the path of `queue` at the level where that of `other` parts. `None` for an ancestor.
+    pub fn rival(&self, queue: usize, other: usize) -> Option<usize> {
+        self.branch(queue, other).last()
+    }
+
+    /// Returns the tier with which a job competes with another queue: that of the level where their paths part. A
+    /// guarantee on a lower level counts as well, if the quotas of the levels between cover it. `added` returns what is
+    /// added to the usage of each level.
+    pub fn standing(&self, queue: usize, other: usize, request: Amounts, added: impl Fn(&Queue) -> Amounts) -> Tier {
+        let mut standing = Tier::OverShare;
+        let mut is_guaranteed_below = false;
+        for level in self.branch(queue, other).map(|id| &self.queues[id]) {
+            standing = if is_guaranteed_below { Tier::Guaranteed } else { level.tier(request, added(level)) };
+            let is_covered = level.judged(request).all(|resource| level.is_covered[resource]);
+            is_guaranteed_below = standing == Tier::Guaranteed && is_covered;
+        }
+        standing
+    }
+
+    /// Returns the [`Tree::standing`] of a job that waits.
     pub fn tier_against(&self, queue: usize, other: usize, request: Amounts) -> Tier {
-        self.branch(queue, other).last().map_or(Tier::OverShare, |at| self.queues[at].tier(request, request))
+        self.standing(queue, other, request, |_| request)
+    }
+
+    /// Whether two queues compete for the same nodes. The pool of a missing queue is not known.
+    pub fn share_nodes(&self, queue: usize, other: usize) -> bool {
+        let [queue, other] = [queue, other].map(|id| &self.queues[id]);
+        queue.pool == other.pool || !queue.exists || !other.exists
+    }
+
+    /// Returns what the pool of a queue provides.
+    pub fn capacity(&self, queue: usize) -> Amounts {
+        self.capacities.get(&self.pools[self.queues[queue].pool].name).copied().unwrap_or_default()
+    }
+
+    /// Returns what is left in the pool of a queue when the terminating pods are gone.
+    pub fn unallocated(&self, queue: usize) -> Amounts {
+        self.capacity(queue) - self.pools[self.queues[queue].pool].usage.allocated()
+    }
+
+    /// Notes which queues have pods that wait.
+    pub fn note_waiting(&mut self, now: u64) {
+        for queue in &mut self.queues {
+            let has_waiting = queue.usage.waiting + queue.usage.nominated != Amounts::default();
+            queue.waiting_since = has_waiting.then(|| queue.waiting_since.unwrap_or(now));
+        }
     }
 
     /// Returns the time for which pods of `victim` are safe from jobs of `claimant`.
@@ -218,6 +158,7 @@ impl Tree {
     /// Changes the usage of a queue and its ancestors.
     pub fn charge(&mut self, mut queue: usize, change: impl Fn(&mut Usage)) {
         change(&mut self.queues[queue].own_usage);
+        change(&mut self.pools[self.queues[queue].pool].usage);
         while queue != ROOT {
             change(&mut self.queues[queue].usage);
             queue = self.queues[queue].parent;
@@ -248,7 +189,8 @@ impl Tree {
         }
         for _ in 0..MAX_DEPTH {
             let parent = self.queues[at].spec.parent.as_ref()?;
-            match self.by_name.get(parent).filter(|parent| self.queues[**parent].exists) {
+            let is_valid = |parent: &Queue| parent.exists && parent.spec.pool == self.queues[at].spec.pool;
+            match self.by_name.get(parent).filter(|parent| is_valid(&self.queues[**parent])) {
                 Some(parent) => at = *parent,
                 None => return Some(Defect::MissingAncestor(parent.clone())),
             }
@@ -267,7 +209,9 @@ impl Tree {
             queue.children.clear();
             queue.usage = queue.own_usage;
         }
-        for at in self.by_name.values().copied() {
+        let mut by_age: Vec<usize> = self.by_name.values().copied().collect();
+        by_age.sort_by_key(|id| self.queues[*id].spec.created);
+        for at in by_age {
             let defect = self.find_defect(at);
             let parent = self.queues[at].spec.parent.as_ref().filter(|_| defect.is_none());
             let parent = parent.map_or(ROOT, |name| self.by_name[name]);
@@ -287,10 +231,27 @@ impl Tree {
             self.queues[parent].usage.add(&usage);
             self.queues[parent].defect = Some(Defect::HasChildren);
         }
+        self.link_pools();
+    }
+
+    fn link_pools(&mut self) {
+        self.pools = vec![Pool::default()];
+        let mut indexes = BTreeMap::from([(None, 0)]);
+        for &id in &self.order[1..] {
+            let queue = &mut self.queues[id];
+            queue.pool = *indexes.entry(queue.spec.pool.clone()).or_insert_with(|| {
+                self.pools.push(Pool { name: queue.spec.pool.clone(), ..Pool::default() });
+                self.pools.len() - 1
+            });
+            if queue.parent == ROOT {
+                self.pools[queue.pool].top_queues.push(id);
+                self.pools[queue.pool].usage.add(&queue.usage);
+            }
+        }
     }
 
     /// Computes the guarantees and shares of all queues from their demand.
-    pub fn divide(&mut self, capacity: Amounts) {
+    pub fn divide(&mut self) {
         if std::mem::take(&mut self.is_stale) {
             self.link();
         }
@@ -302,31 +263,53 @@ impl Tree {
                     queue.children.iter().fold(Amounts::default(), |sum, child| sum + self.queues[*child].demand)
                 }
             };
-            self.queues[id].demand = demand.capped_at(queue.spec.limit);
+            let queue = &mut self.queues[id];
+            queue.demand = demand.capped_at(queue.spec.limit);
+            queue.guarantee = queue.demand.capped_at(queue.spec.quota);
         }
 
-        self.queues[ROOT].share = capacity;
-        for parent in self.order.iter().copied() {
-            let children = std::mem::take(&mut self.queues[parent].children);
-            for resource in RESOURCES.into_iter().filter(|_| !children.is_empty()) {
-                let sibling = |child: &usize| {
-                    let Queue { spec, demand, .. } = &self.queues[*child];
-                    Sibling {
-                        demand: demand.0[resource],
-                        quota: spec.quota.0[resource],
-                        weight: spec.weight.0[resource],
-                        priority: spec.priority,
-                        ..Sibling::default()
-                    }
-                };
-                let mut siblings: Vec<Sibling> = children.iter().map(sibling).collect();
-                divide(self.queues[parent].share.0[resource], &mut siblings);
-                for (child, sibling) in children.iter().zip(siblings) {
-                    self.queues[*child].guarantee.0[resource] = sibling.guarantee;
-                    self.queues[*child].share.0[resource] = sibling.share;
-                }
+        for pool in 0..self.pools.len() {
+            let top_queues = std::mem::take(&mut self.pools[pool].top_queues);
+            if let Some(first) = top_queues.first() {
+                self.divide_among(&top_queues, self.capacity(*first), Amounts([UNLIMITED; 3]));
             }
+            self.pools[pool].top_queues = top_queues;
+        }
+        for position in 1..self.order.len() {
+            let parent = self.order[position];
+            let children = std::mem::take(&mut self.queues[parent].children);
+            self.divide_among(&children, self.queues[parent].share, self.queues[parent].spec.quota);
             self.queues[parent].children = children;
+        }
+    }
+
+    /// Divides the share of a parent or a pool among its children.
+    fn divide_among(&mut self, children: &[usize], total: Amounts, parent_quota: Amounts) {
+        let Some(capacity) = children.first().map(|child| self.capacity(*child)) else { return };
+        children.iter().for_each(|child| self.queues[*child].is_oversubscribed = false);
+        for resource in RESOURCES {
+            let sibling = |child: &usize| {
+                let Queue { spec, demand, .. } = &self.queues[*child];
+                Sibling {
+                    demand: demand.0[resource],
+                    quota: spec.quota.0[resource],
+                    weight: spec.weight.0[resource],
+                    priority: spec.priority,
+                    share: 0,
+                }
+            };
+            let mut siblings: Vec<Sibling> = children.iter().map(sibling).collect();
+            let quotas_fit = divide(total.0[resource], SHARE_UNITS[resource], &mut siblings);
+            let guaranteed: i128 = children.iter().map(|child| self.queues[*child].guarantee.0[resource]).sum();
+
+            for (child, Sibling { share, quota, .. }) in children.iter().zip(siblings) {
+                let queue = &mut self.queues[*child];
+                let allowance = if quota < UNLIMITED { quota.max(share) } else { capacity.0[resource] };
+                queue.share.0[resource] = share;
+                queue.allowance.0[resource] = allowance.min(queue.spec.limit.0[resource]);
+                queue.is_covered[resource] = guaranteed <= parent_quota.0[resource];
+                queue.is_oversubscribed |= !quotas_fit && quota < UNLIMITED && share > 0;
+            }
         }
     }
 }

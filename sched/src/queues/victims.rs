@@ -1,13 +1,15 @@
-//! The pods that a job may evict.
-//!
-//! A job evicts from another queue only if its own tier with the job is stronger than the tier of the victim's queue
-//! with the victim. The victim then has no right to take the room back.
+//! Pods that are evicted together, and the order in which they are chosen.
 
 use std::cmp::Reverse;
 
-use crate::queues::amounts::{Amounts, CPU, GPU, MEMORY, UNLIMITED};
-use crate::queues::jobs::{Jobs, Member, Unit};
-use crate::queues::tree::Tier;
+use crate::nodes::ledger::NodeId;
+use crate::pods::template::PodId;
+use crate::queues::amounts::Amounts;
+use crate::queues::jobs::{JobId, Jobs, Member, Unit};
+use crate::queues::queue::{Queue, Tier};
+
+/// Milliseconds of running time that count as one step of lost work. Among younger pods the youngest goes first.
+const LOSS_STEP: u64 = 600_000;
 
 /// The right by which a pod is evicted. Earlier ones are used first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,89 +23,164 @@ pub enum Ground {
     Guarantee,
     /// It has a lower priority in the same queue.
     Priority,
+    /// It fits on other nodes.
+    Consolidation,
 }
 
-/// Cost of taking the room of a pod; less is better. The fields are the ground of an eviction, a rank (priority, or
-/// reservations outlasted), an extent (pods of the gang, or time of the end), and the time of the start.
-pub(super) type Cost = (Option<Ground>, i64, u64, Reverse<u64>);
-
-/// Returns the strongest tier that a running pod has on the levels that it does not share with the claimant.
-fn victim_tier(jobs: &Jobs, queue: usize, victim: &Member, claimant: &Unit) -> Tier {
-    let tier = |at: usize| {
-        let queue = &jobs.tree.queues[at];
-        // Pods that may still not start expose no running pod.
-        let uncertain =
-            if victim.is_starting { Amounts::default() } else { queue.usage.starting + queue.usage.nominated };
-        queue.tier(victim.request.against(claimant.request), Amounts::default() - uncertain)
-    };
-    jobs.tree.branch(queue, claimant.queue).map(tier).min().unwrap_or(Tier::OverShare)
+/// What decides whether a running pod, and the pods that cannot run without it, may be evicted.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Victim {
+    pub job: JobId,
+    pub queue: usize,
+    /// The node on which the claimant wants room.
+    pub node: NodeId,
+    /// Of all pods. So a pod without GPUs, such as a launcher, neither exposes nor protects the GPUs of its gang.
+    pub request: Amounts,
+    pub started: u64,
+    /// The job runs on without the pods.
+    pub is_surplus: bool,
+    /// The current pass has placed the pods, so that no work is lost.
+    pub is_starting: bool,
+    /// The pods run in the reservation of the claimant.
+    pub is_borrower: bool,
 }
 
-/// Returns the right of a job to evict a running pod. `lacking` is what the job misses on the node of that pod.
-pub(super) fn ground(jobs: &Jobs, claimant: &Unit, victim: &Member, lacking: Amounts, now: u64) -> Option<Ground> {
-    let job = &jobs.jobs[&victim.job];
-    let safe_until = victim.started.saturating_add(jobs.tree.min_runtime(job.queue, claimant.queue));
-    if !job.spec.is_preemptible || victim.job == claimant.job || now < safe_until {
-        return None;
-    }
-    let tier = victim_tier(jobs, job.queue, victim, claimant);
-    if victim.lender == Some(claimant.pods[0].id) && tier != Tier::Guaranteed {
-        return Some(Ground::Backfill);
-    }
-    let own_tier = jobs.tree.tier_against(claimant.queue, job.queue, claimant.request.against(victim.request));
-    if !jobs.tree.queues[claimant.queue].reversals.allow_claim(own_tier == Tier::Guaranteed, now) {
-        return None;
-    }
-    if job.queue == claimant.queue {
-        return (job.spec.priority < jobs.jobs[&claimant.job].spec.priority).then_some(Ground::Priority);
-    }
-    match (own_tier, tier) {
-        (Tier::Guaranteed | Tier::FairShare, Tier::OverShare) if now >= job.protected_until => Some(Ground::FairShare),
-        (Tier::Guaranteed, Tier::FairShare | Tier::OverShare) => Some(Ground::Guarantee),
-        (Tier::Guaranteed, _) if lacking.resources().any(|at| has_borrowed(jobs, victim, claimant, at)) => {
-            Some(Ground::Guarantee)
-        }
-        _ => None,
-    }
-}
-
-/// Whether a pod uses a resource above its guarantee, while the claimant is within its own for that and all others.
-fn has_borrowed(jobs: &Jobs, victim: &Member, claimant: &Unit, resource: usize) -> bool {
-    let tree = &jobs.tree;
-    let queue = jobs.jobs[&victim.job].queue;
-    let exceeds = |at: usize| (tree.queues[at].usage.running - tree.queues[at].guarantee).0[resource] > 0;
-    let has_quota = |at: usize| (1..UNLIMITED).contains(&tree.queues[at].spec.quota.0[resource]);
-    victim.request.0[resource] > 0
-        && tree.branch(queue, claimant.queue).all(exceeds)
-        && tree.branch(claimant.queue, queue).last().is_some_and(has_quota)
-        && tree.tier_against(claimant.queue, queue, claimant.request) == Tier::Guaranteed
-}
-
-/// Whether a job is within the share of its queue or of an ancestor.
-pub(super) fn is_entitled(jobs: &Jobs, unit: &Unit) -> bool {
-    let request = unit.request.against(unit.request);
-    jobs.tree.path(unit.queue).any(|at| jobs.tree.queues[at].tier(request, request) != Tier::OverShare)
-}
-
-/// Lists running pods among which are all that a job may evict, except for backfill. It skips whole queues.
-pub(super) fn candidates<'a>(jobs: &'a Jobs, claimant: &Unit) -> Vec<&'a Member> {
-    let priority = jobs.jobs[&claimant.job].spec.priority;
-    let own = jobs.running_in(claimant.queue);
-    let mut found: Vec<&Member> = own.take_while(|one| jobs.jobs[&one.job].spec.priority < priority).collect();
-    if !is_entitled(jobs, claimant) {
-        return found;
-    }
-    for at in jobs.tree.order[1..].iter().copied().filter(|at| *at != claimant.queue) {
-        let queue = &jobs.tree.queues[at];
-        let exceeds =
-            |bound: Amounts| [GPU, CPU, MEMORY].iter().any(|at| queue.usage.allocated().0[*at] > bound.0[*at]);
-        if queue.jobs == 0 || queue.defect.is_none() && !exceeds(queue.guarantee) {
-            continue;
-        }
-        let tier = jobs.tree.tier_against(claimant.queue, at, claimant.request.against(claimant.request));
-        if tier == Tier::Guaranteed || tier == Tier::FairShare && (queue.defect.is_some() || exceeds(queue.share)) {
-            found.extend(jobs.running_in(at));
+impl Victim {
+    /// Returns the pods that go with one, including itself.
+    pub fn pods(jobs: &Jobs, member: &Member) -> Vec<PodId> {
+        let job = &jobs.jobs[&member.job];
+        match job.spec.is_indivisible {
+            true => job.running.iter().copied().filter(|id| !jobs.members[id].is_lifted).collect(),
+            false => job.roster.leaving_with(member.pod.id, member.role),
         }
     }
-    found
+
+    /// Describes the result of [`Victim::pods`].
+    pub fn of(jobs: &Jobs, claimant: &Unit, member: &Member, pods: &[PodId]) -> Option<Victim> {
+        let job = &jobs.jobs[&member.job];
+        let members = || pods.iter().map(|id| &jobs.members[id]);
+        let remaining = job.running.iter().filter(|id| !jobs.members[id].is_lifted);
+        Some(Victim {
+            job: member.job,
+            queue: job.queue,
+            node: member.stage.node()?,
+            request: members().fold(Amounts::default(), |sum, one| sum + one.request),
+            started: members().map(|one| one.started).min()?,
+            is_surplus: remaining.take(pods.len() + 1).count() > pods.len(),
+            is_starting: members().all(|one| one.is_starting),
+            is_borrower: members().all(|one| one.lender == Some(claimant.pods[0].id)),
+        })
+    }
+
+    /// Like [`Victim::of`], but takes one pod as typical of a gang that goes whole, and so does not visit the others.
+    pub fn estimate(jobs: &Jobs, claimant: &Unit, member: &Member) -> Option<Victim> {
+        let job = &jobs.jobs[&member.job];
+        if !job.spec.is_indivisible && job.roster.has_surplus() {
+            return Victim::of(jobs, claimant, member, &Victim::pods(jobs, member));
+        }
+        let alone = Victim::of(jobs, claimant, member, &[member.pod.id])?;
+        Some(Victim { request: job.held, is_surplus: false, ..alone })
+    }
+}
+
+/// The position of a queue among those that lose pods: the reverse of the order in which queues get room.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct QueueCost {
+    is_within_share: bool,
+    is_within_quota: bool,
+    priority: i32,
+    load: Reverse<i128>,
+    allowance: Reverse<[i128; 3]>,
+    created: Reverse<u64>,
+}
+
+impl QueueCost {
+    fn of(queue: &Queue, request: Amounts) -> QueueCost {
+        let tier = queue.tier(request.leading(), Amounts::default());
+        QueueCost {
+            is_within_share: tier != Tier::OverShare,
+            is_within_quota: tier == Tier::Guaranteed,
+            priority: queue.spec.priority,
+            load: Reverse(queue.load(request, Amounts::default())),
+            allowance: Reverse(queue.allowance.0),
+            created: Reverse(queue.spec.created),
+        }
+    }
+}
+
+/// Cost of taking the room of a victim. Fields are compared in order; less is better.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cost {
+    /// The node had no victims when it was ranked.
+    is_unknown: bool,
+    is_running: bool,
+    /// An ancestor of the claimant would pass its share, which a victim below that ancestor avoids.
+    strains_ancestor: bool,
+    /// `None` if the claimant waits for the end of the pod.
+    pub ground: Option<Ground>,
+    /// The request of a job that is moved. Small ones find room most easily.
+    moved: [i128; 3],
+    /// On the level where the paths part, and on the lowest one.
+    queues: [QueueCost; 2],
+    /// The priority of the job, or the number of reservations that a pod has outlasted.
+    rank: i64,
+    stops_job: bool,
+    /// The lost work, or the time by which an awaited pod ends.
+    extent: i128,
+    awaited_pods: usize,
+    /// The times of start and creation, and the id of the job.
+    youth: Reverse<(u64, u64, u64)>,
+    /// The role of the pod, its time of creation and its id.
+    importance: (bool, Option<i64>, Reverse<(u64, u64)>),
+}
+
+impl Cost {
+    /// Returns a cost above all others.
+    pub fn unknown() -> Cost {
+        Cost { is_unknown: true, ..Cost::default() }
+    }
+
+    /// Returns the cost of waiting for the end of a pod.
+    pub fn of_wait(member: &Member, claimant: &Unit) -> Cost {
+        let end = if member.lender == Some(claimant.pods[0].id) { 0 } else { member.end() };
+        Cost { rank: member.outlasted.into(), extent: end.into(), awaited_pods: 1, ..Cost::default() }
+    }
+
+    /// Returns the cost of evicting `member` with the rest of `victim`.
+    pub fn of_eviction(
+        jobs: &Jobs,
+        claimant: &Unit,
+        member: &Member,
+        victim: &Victim,
+        ground: Ground,
+        now: u64,
+    ) -> Cost {
+        let tree = &jobs.tree;
+        let rival = tree.rival(victim.queue, claimant.queue).unwrap_or(victim.queue);
+        let own = tree.rival(claimant.queue, victim.queue).filter(|own| *own != claimant.queue);
+        let passes_share =
+            |own: usize| tree.queues[own].tier(claimant.request.leading(), claimant.request) == Tier::OverShare;
+        let size = victim.request.part_of(tree.capacity(victim.queue), victim.request);
+        let steps = now.saturating_sub(victim.started) / LOSS_STEP;
+        Cost {
+            is_running: !victim.is_starting,
+            strains_ancestor: own.is_some_and(passes_share),
+            ground: Some(ground),
+            moved: if ground == Ground::Consolidation { victim.request.0 } else { [0; 3] },
+            queues: [rival, victim.queue].map(|id| QueueCost::of(&tree.queues[id], victim.request)),
+            rank: jobs.jobs[&victim.job].spec.priority.into(),
+            stops_job: !victim.is_surplus,
+            extent: size.saturating_mul(steps.into()),
+            youth: Reverse((victim.started, member.created, victim.job.0)),
+            importance: (member.role.is_master, member.role.priority, Reverse((member.role.created, member.pod.id.0))),
+            ..Cost::default()
+        }
+    }
+
+    /// Returns the cost of two victims: the higher one, with the lost work and the awaited pods of both.
+    pub fn and(self, other: Cost) -> Cost {
+        let higher = self.max(other);
+        let extent = if higher.ground.is_some() { self.extent.saturating_add(other.extent) } else { higher.extent };
+        Cost { extent, awaited_pods: self.awaited_pods + other.awaited_pods, ..higher }
+    }
 }

@@ -1,6 +1,8 @@
 //! The invariants of queues on generated workloads. `KELSON_TEST_SEEDS` sets the number of seeds.
 #![cfg(not(loom))]
 
+mod evictions;
+mod guarantees;
 mod world;
 
 use std::collections::BTreeSet;
@@ -71,7 +73,7 @@ fn limits_guarantees_and_gangs_hold_under_churn_and_restarts() {
         grounds.extend(world.evictions.iter().copied());
     });
     assert!(shared > 0, "no second worker was used");
-    assert_eq!(grounds.len(), 4, "only {grounds:?} occur");
+    assert_eq!(grounds.len(), 5, "only {grounds:?} occur");
 }
 
 #[test]

@@ -124,7 +124,9 @@ def read_tables(folder: Path) -> Iterator[Table]:
 
 
 def configuration(table: Table) -> Json:
-    arguments = {"actions": sorted({"allocate", table.action})} if table.action else {}
+    arguments: Json = {"allowConsolidatingReclaim": True}
+    if table.action:
+        arguments["actions"] = sorted({"allocate", table.action})
     plugins = [{"name": name} for name in ("Queues", "GPUPacking", "SmallestTopologyDomain")]
     profile = {
         "schedulerName": kai_objects.SCHEDULER,

@@ -205,8 +205,12 @@ impl Model {
         self.has_changed_budget = true;
     }
 
-    /// Passes the pods that budgets list as disrupted to the core. It takes a pass over all pods if there are any.
+    /// Tells the core which pods queues protect, and which pods budgets list as disrupted. It takes a pass over all
+    /// pods if there are any.
     pub(super) fn update_disrupted_pods(&mut self) {
+        if self.queues.is_enabled {
+            self.queues.core.protect_guarantees(&mut self.cluster);
+        }
         if !std::mem::take(&mut self.has_changed_budget) {
             return;
         }

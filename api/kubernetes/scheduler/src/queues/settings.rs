@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use kelson_sched::queues::Rules;
+
 use crate::configuration::fields::Fields;
 
 /// Most names in `gpuResources`.
 const MAX_RESOURCES: usize = 64;
+/// KAI's names of what a scheduler does.
+const ACTIONS: [&str; 5] = ["allocate", "consolidation", "reclaim", "preempt", "stalegangeviction"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct QueueSettings {
@@ -13,8 +17,9 @@ pub struct QueueSettings {
     pub default_queue: Option<Arc<str>>,
     /// Extended resources of which each unit is one GPU.
     pub gpu_resources: Vec<String>,
-    /// In milliseconds.
-    pub reservation_timeout: u64,
+    pub rules: Rules,
+    /// The pods of a gang that stays below its minimum are evicted.
+    pub evicts_stale_gangs: bool,
 }
 
 impl QueueSettings {
@@ -25,15 +30,33 @@ impl QueueSettings {
             args.invalid("gpuResources", gpu_resources.len(), &format!("must have at most {MAX_RESOURCES} names"));
         }
         let timeout = args.number_in("reservationTimeoutSeconds", 1, i32::MAX.into()).unwrap_or(3600);
+
+        let actions = args.texts("actions").unwrap_or_else(|| ACTIONS.map(String::from).into());
+        for unknown in actions.iter().filter(|action| !ACTIONS.contains(&action.as_str())) {
+            args.unsupported("actions", unknown, &ACTIONS);
+        }
+        let has = |name: &str| actions.iter().any(|action| action == name);
+        if !has("allocate") {
+            args.invalid("actions", format!("{actions:?}"), "must contain allocate");
+        }
+        let mut rules = Rules::default();
+        rules.reservation_timeout = timeout.unsigned_abs() * 1000;
+        rules.reclaims = has("reclaim");
+        rules.preempts = has("preempt");
+        rules.consolidates = has("consolidation");
+        rules.moves_for_reclaim = args.flag("allowConsolidatingReclaim").unwrap_or(rules.consolidates);
+        rules.max_lost_percent =
+            args.number_in("maxLostWorkPercent", 1, 100).map_or(rules.max_lost_percent, i64::unsigned_abs);
         QueueSettings {
             default_queue: args.text("defaultQueue").filter(|name| !name.is_empty()).map(Into::into),
             gpu_resources,
-            reservation_timeout: timeout.unsigned_abs() * 1000,
+            rules,
+            evicts_stale_gangs: has("stalegangeviction"),
         }
     }
 
     /// Whether two profiles can share the queues.
     pub fn agrees_with(&self, other: &QueueSettings) -> bool {
-        self.gpu_resources == other.gpu_resources && self.reservation_timeout == other.reservation_timeout
+        *self == QueueSettings { default_queue: self.default_queue.clone(), ..other.clone() }
     }
 }

@@ -56,7 +56,7 @@ impl QueueState {
     pub fn new(settings: &QueueSettings) -> QueueState {
         QueueState {
             is_enabled: true,
-            core: Queues::new(settings.reservation_timeout),
+            core: Queues::with_rules(settings.rules),
             gpu_resources: settings.gpu_resources.clone(),
             ..QueueState::default()
         }

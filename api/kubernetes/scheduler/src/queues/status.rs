@@ -67,7 +67,7 @@ impl QueueStatus {
         conditions.extend(waiting.map(|why| condition("Waiting", "True", why)));
         if queue.is_oversubscribed() {
             let parent = queue.spec.parent.as_deref().unwrap_or("the cluster");
-            let message = format!("the quotas in demand exceed what {parent} has, and are reduced in proportion.");
+            let message = format!("the quotas in demand exceed what {parent} has, so not all can be met.");
             conditions.push(condition("Oversubscribed", "True", ("QuotaReduced", message)));
         }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kelson_sched::queues::{Amounts, GPU, JobSpec, Member, Stage};
 use kelson_sched::{FilterSet, Pod, PodId, PodResourceClaim, PodTemplate, ResourceClaim};
-use kelson_wire::kube::Keyed;
+use kelson_wire::kube::{Keyed, timestamp};
 
 use crate::binding::BatchResult;
 use crate::devices::view::claim_name;
@@ -25,6 +25,11 @@ const IDENTITY_LABELS: [&str; 5] = ["controller-uid", "job-name", "job-completio
 
 fn job_uid(view: &PodView) -> Option<&Arc<str>> {
     view.template.labels.iter().find(|(key, _)| &**key == "batch.kubernetes.io/controller-uid").map(|(_, uid)| uid)
+}
+
+pub(super) fn millis(text: &str) -> u64 {
+    let since = timestamp::parse(text).and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
+    since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 impl Model {
@@ -199,10 +204,15 @@ impl Model {
         let mut member = Member::new(pod, job, self.queue_request(view));
         if stage == Stage::Waiting {
             member.shape = self.shape(&member.pod);
-            member.created = view.created();
             // The queues keep room for their jobs themselves.
-            self.cluster.clear_nomination(member.pod.id);
+            if !self.queues.core.member(member.pod.id).is_some_and(|known| matches!(known.stage, Stage::Nominated(_))) {
+                self.cluster.clear_nomination(member.pod.id);
+            }
         }
+        // A gang keeps its place in the queue when its pods are replaced.
+        let group = self.pod_groups.get(job).and_then(|group| group.object.as_ref());
+        let group_created = group.and_then(|object| object.meta().creation_timestamp.as_deref());
+        member.created = group_created.map_or_else(|| view.created(), millis);
         member.stage = stage;
         // The clock of a node can be ahead.
         let now = self.queues.epoch + now;

@@ -9,6 +9,7 @@ use kelson_wire::kube::{Delta, Keyed, timestamp};
 
 use crate::devices::view::ResourceClaimView;
 use crate::model::Model;
+use crate::model::queues::members::millis;
 use crate::queues::messages::describe;
 use crate::queues::status::QueueStatus;
 use crate::queues::view::{JobView, PriorityClassView, QueueView};
@@ -23,7 +24,9 @@ impl Model {
     pub fn queue_changed(&mut self, delta: &Delta<QueueView>) {
         let view = delta.latest();
         let name = &view.meta().name;
-        self.queues.core.set_queue(name, delta.new.as_ref().map(|view| view.spec.clone()));
+        let mut spec = view.spec.clone();
+        spec.created = view.meta().creation_timestamp.as_deref().map_or(0, millis);
+        self.queues.core.set_queue(name, delta.new.is_some().then_some(spec));
         self.metrics.queues.set_queue(name, delta.new.as_ref().map(|view| &*view.display_name));
         self.queues.is_status_stale = true;
         if delta.new.is_none() {

@@ -1,3 +1,5 @@
+mod guarantees;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -42,10 +44,15 @@ impl World {
         let settings = Settings::from_file(&file, extensions);
         let model = Model::configured(&settings, settings.new_metrics());
         let mut world = World { model, pods: BTreeMap::new(), messages: BTreeMap::new(), now: 0 };
-        let allocatable = json!({"cpu": "4", "memory": "4G", "pods": "99", "nvidia.com/gpu": gpus});
-        world.model.node_changed(&added(&json!({"metadata": meta("n"), "status": {"allocatable": allocatable}})), 0);
+        world.node("n", gpus, false);
         ["a", "b"].into_iter().for_each(|name| world.queue(name, json!({"gpu": {"quota": 2, "limit": -1}})));
         world
+    }
+
+    fn node(&mut self, name: &str, gpus: u32, is_cordoned: bool) {
+        let status = json!({"allocatable": {"cpu": "4", "memory": "4G", "pods": "99", "nvidia.com/gpu": gpus}});
+        let node = json!({"metadata": meta(name), "spec": {"unschedulable": is_cordoned}, "status": status});
+        self.model.node_changed(&added(&node), self.now);
     }
 
     fn queue(&mut self, name: &str, resources: Value) {
@@ -75,7 +82,7 @@ impl World {
             self.model.wake(self.now);
             for binding in self.model.schedule(100, self.now).bindings {
                 let mut pod = self.pods[&*binding.view.meta().name].clone();
-                pod["spec"]["nodeName"] = "n".into();
+                pod["spec"]["nodeName"] = (*binding.node).into();
                 self.add(pod);
             }
             while let Some(report) = self.model.next_report() {
@@ -86,7 +93,7 @@ impl World {
                 self.model.pod_changed(&Delta { old: Some(eviction.victim), new: None }, self.now);
             }
         }
-        let bound = self.pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"] == "n");
+        let bound = self.pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"].is_string());
         bound.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")
     }
 
@@ -181,7 +188,7 @@ fn gated_pods_and_pods_outside_of_queues_have_no_share() {
     assert!(world.messages["fraction"].contains("not supported"));
     assert!(world.messages["large"].ends_with("1 Insufficient nvidia.com/gpu."));
     assert_eq!(world.status("a").requested["nvidia.com/gpu"], "0");
-    assert_eq!(world.status("b").fair_share["nvidia.com/gpu"], "1");
+    assert_eq!(world.status("b").fair_share["nvidia.com/gpu"], "2");
     assert_eq!(world.status("b").conditions[2].kind, "Oversubscribed");
     world.add(pod("gated", "a", 1));
     assert_eq!(world.settle(), "gated outside");

@@ -1,0 +1,118 @@
+//! Consolidation, and evictions that would gain nothing.
+
+use kelson_sched::queues::Ground;
+use rand::prelude::*;
+
+use crate::world::{GRACE, Job, NO_LIMIT, World, gang};
+
+/// Returns two nodes that have a job with 3 GPUs each.
+fn fragmented(is_preemptible: bool) -> World {
+    let mut world = World::new(1, 1, 0);
+    world.queue("a", None, 16, NO_LIMIT, 1);
+    let mut small = gang("a", 1, 3);
+    small.spec.is_preemptible = is_preemptible;
+    world.submit(small.clone());
+    world.run(1);
+    world.set_node(0, true);
+    world.set_node(1, false);
+    world.submit(small);
+    world.run(1);
+    world.set_node(0, false);
+    world
+}
+
+#[test]
+fn a_preemptible_pod_is_moved_so_that_a_large_one_fits() {
+    let mut world = fragmented(true);
+    world.submit(gang("a", 1, 8));
+    world.run(GRACE + 1);
+    assert_eq!((world.running("a"), &world.evictions[..]), (14, &[Ground::Consolidation][..]));
+}
+
+#[test]
+fn no_pod_is_moved_if_it_is_pinned_or_has_no_other_room_or_consolidation_is_off() {
+    let pinned = fragmented(false);
+    let mut off = fragmented(true);
+    off.rules.consolidates = false;
+    off.restart();
+    let mut crowded = fragmented(true);
+    crowded.set_node(1, true);
+    for mut world in [pinned, off, crowded] {
+        world.submit(gang("a", 1, 8));
+        world.run(60);
+        assert_eq!((world.running("a"), &world.evictions[..]), (6, &[][..]));
+    }
+}
+
+#[test]
+fn idle_gpus_of_another_model_do_not_let_one_queue_keep_the_wanted_ones() {
+    let mut world = World::new(8, 1, 0);
+    let wanted = |queue: &str| Job { rack: Some(0), ..gang(queue, 1, 1) };
+    for (name, weight) in [("a", 1), ("b", 3)] {
+        world.queue(name, None, 0, NO_LIMIT, weight);
+        world.submit_many(16, &wanted(name));
+        world.run(20);
+    }
+    assert_eq!((world.running("a"), world.running("b"), world.evictions.len()), (4, 12, 12));
+}
+
+#[test]
+fn a_queue_fills_its_share_with_free_room_before_it_evicts() {
+    let mut world = World::new(2, 1, 0);
+    world.rules.consolidates = false;
+    world.rules.moves_for_reclaim = false;
+    world.restart();
+    ["a", "b"].into_iter().for_each(|name| world.queue(name, None, 8, 8 + i64::from(name == "b") * 2, 1));
+    world.submit_many(2, &gang("b", 1, 5));
+    world.run(1);
+    let mut pinned = gang("a", 1, 3);
+    pinned.spec.is_preemptible = false;
+    world.submit(gang("a", 1, 4));
+    world.submit_many(2, &pinned);
+    world.run(GRACE + 1);
+    assert_eq!(world.running("b"), 10);
+}
+
+/// Returns the percentage of the work that evictions lose in a long backlog. Jobs take 10 to 70 minutes.
+fn lost_percent(max_lost_percent: u64) -> u64 {
+    let mut random = StdRng::seed_from_u64(1);
+    let mut world = World::new(2, 1, 0);
+    world.rules.max_lost_percent = max_lost_percent;
+    world.rules.reservation_timeout = 3_600_000;
+    world.restart();
+    ["a", "b", "c"].into_iter().for_each(|name| world.queue(name, None, 0, NO_LIMIT, 1));
+    let mut work = 0;
+    for queue in ["a", "b", "c"].into_iter().cycle().take(90) {
+        let job = gang(queue, 1, *[1, 2, 4, 8].choose(&mut random).unwrap());
+        let runtime = 300 * random.random_range(2..=14);
+        work += runtime * job.gpus as u64;
+        world.submit(Job { runtime: Some(runtime), ..job });
+    }
+    while !world.is_empty() {
+        world.run(GRACE + 1);
+        world.now += 300 - GRACE - 1;
+    }
+    100 * world.lost / work
+}
+
+#[test]
+fn evictions_in_a_long_backlog_lose_little_work() {
+    let (paced, unpaced) = (lost_percent(2), lost_percent(100));
+    assert!(paced <= 4 && unpaced > 2 * paced, "{paced} % against {unpaced} %");
+}
+
+#[test]
+fn the_reports_for_an_ended_pod_do_not_grow_with_the_backlog() {
+    let reports = [40, 400].map(|backlog| {
+        let mut world = World::new(1, 1, 0);
+        for (queue, runtime) in [("a", 3), ("b", 5)] {
+            world.queue(queue, None, 0, 6, 1);
+            world.submit_many(backlog, &Job { runtime: Some(runtime), ..gang(queue, 2, 1) });
+        }
+        world.run(1);
+        world.reports = 0;
+        world.run(20);
+        world.reports
+    });
+    assert!(reports[1] <= 2 * reports[0].max(20), "{reports:?}");
+}

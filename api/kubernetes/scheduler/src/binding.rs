@@ -178,7 +178,7 @@ impl Eviction {
             EvictionCause::Backfill => format!("Evicted from the reservation of pod {preemptor}"),
             EvictionCause::QueuePriority => format!("Preempted by pod {preemptor} of the same queue"),
             EvictionCause::PartialGang => {
-                format!("Evicted: podgroup {preemptor} was below its minimum for partialGangTimeoutSeconds")
+                format!("Evicted: podgroup {preemptor} was below its minimum for too long")
             }
         }
     }

@@ -137,6 +137,10 @@ pub struct OwnerReference<'a> {
 pub struct Annotations<'a> {
     #[serde(rename = "pod-group-name")]
     pub pod_group: Text<'a>,
+    #[serde(rename = "kai.scheduler/stale-podgroup-timestamp")]
+    pub stale_since: Text<'a>,
+    #[serde(rename = "kai.scheduler/last-eviction-timestamp")]
+    pub last_eviction: Text<'a>,
     #[serde(rename = "kai.scheduler/topology")]
     pub topology: Text<'a>,
     #[serde(rename = "kai.scheduler/topology-required-placement")]

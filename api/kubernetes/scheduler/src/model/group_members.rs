@@ -19,6 +19,7 @@ impl Model {
         let is_same = |old: &PodGroupView| delta.new.as_ref().is_some_and(|new| new.meta().uid == old.meta().uid);
         if let Some(gone) = delta.old.as_ref().filter(|old| !is_same(old)) {
             self.pod_groups.conditions.forget(&gone.meta().uid);
+            self.pod_groups.last_evictions.remove(&gone.key);
         }
         let new = delta.latest();
         let Some(entry) = self.pod_groups.set_object(&new.key, delta.new.clone()) else { return };
@@ -30,23 +31,34 @@ impl Model {
                 && old.terms == new.terms
                 && old.minimum == new.minimum
                 && old.constraint == new.constraint
+                && old.subgroups == new.subgroups
+                && old.times == new.times
         };
         if !delta.old.as_ref().is_some_and(|old| is_same(old) && has_same_spec(old)) {
-            self.pod_groups.get(entry).iter().flat_map(|group| &group.placed).for_each(|id| self.queues.touch(*id));
-            self.queue_group(entry, now);
+            self.group_spec_changed(entry, now);
         }
+    }
+
+    /// Handles a change of a group's PodGroup or of a Topology.
+    fn group_spec_changed(&mut self, entry: PodId, now: u64) {
+        let Some(group) = self.pod_groups.get_mut(entry) else { return };
+        group.resolved_gang.take();
+        group.placed.iter().for_each(|id| self.queues.touch(*id));
+        self.review_soon(entry, now);
+        self.queue_group(entry, now);
     }
 
     /// Applies an update of a Topology.
     pub fn topology_changed(&mut self, delta: &Delta<TopologyView>, now: u64) {
         set_entry(&mut self.pod_groups.topologies, &delta.latest().meta().name, delta.new.clone());
         let entries: Vec<PodId> = self.pod_groups.iter().map(|(entry, _)| entry).collect();
-        entries.into_iter().for_each(|entry| self.queue_group(entry, now));
+        entries.into_iter().for_each(|entry| self.group_spec_changed(entry, now));
     }
 
     /// Activates a group that has waiting pods, without a backoff. The rest of a gang that runs in part comes before
     /// other pods: they could take the room that an interrupted binding has left for it.
     pub(super) fn queue_group(&mut self, entry: PodId, now: u64) {
+        self.update_preemption_delay(entry, now);
         let Some(group) = self.pod_groups.get(entry) else { return };
         let Some(first) = group.waiting.first().and_then(|pod| self.pods.get(pod)) else { return };
         let priority = group.priority.max(group.is_partial().then_some(REPAIR_PRIORITY)).unwrap_or(0);
@@ -87,6 +99,7 @@ impl Model {
         // The pod may have waited alone before it got its label.
         self.queue.remove(id);
         self.cluster.set_group(id, None);
+        self.review_soon(entry, now);
 
         if is_refused_again {
             self.release_overdue_gang(entry, now);
@@ -125,6 +138,7 @@ impl Model {
         let entry = self.by_uid.get(&pod.meta().uid).and_then(|id| self.pod_groups.entry_of(*id));
         if let Some(group) = entry.filter(|_| pod.has_succeeded).and_then(|entry| self.pod_groups.get_mut(entry)) {
             group.reached_minimum = Some(group.running_minimum().saturating_sub(1));
+            group.staleness.is_finishing = true;
         }
     }
 
@@ -151,6 +165,7 @@ impl Model {
         let Some(entry) = self.pod_groups.leave(id) else { return };
         self.cluster.set_group(id, None);
         self.recount_group(entry);
+        self.review_soon(entry, now);
         match self.pod_groups.get(entry) {
             None => self.queue.remove(entry),
             // The pod may have kept the others waiting.
@@ -180,6 +195,7 @@ impl Model {
             }
         }
         self.member_placed(entry, id);
+        self.review_soon(entry, now);
         if is_settled {
             self.queue.remove(entry);
         } else if !is_expected {

@@ -12,11 +12,13 @@ mod extenders;
 mod group_members;
 mod group_requests;
 mod group_summary;
+mod group_timers;
 mod missing_claims;
 mod pod_groups;
 mod preemption;
 mod queues;
 mod reports;
+mod subgroups;
 mod volumes;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -210,6 +212,7 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
+        self.track_departure(delta, now);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
             // The pod was deleted, or replaced by another one of the same name.
@@ -422,6 +425,7 @@ impl Model {
 
     /// Activates the pods whose backoff has ended.
     pub fn wake(&mut self, now: u64) {
+        self.expire_group_timers(now);
         let before = self.queue.depths();
         self.queue.expire(now);
         self.count_incoming("BackoffComplete", before);
@@ -659,7 +663,7 @@ impl Model {
         let confirm = self.unconfirmed.front().map(|(by, _)| *by);
         let volumes = self.volume_binder.next_deadline();
         let times = [self.queue.next_wake(), confirm, volumes, self.queues.next_wake(), self.device_waits.next_check()];
-        times.into_iter().flatten().min()
+        times.into_iter().flatten().chain(self.pod_groups.next_timer()).min()
     }
 }
 
@@ -667,5 +671,7 @@ impl Model {
 mod feature_tests;
 #[cfg(test)]
 mod group_tests;
+#[cfg(test)]
+mod subgroup_tests;
 #[cfg(test)]
 mod tests;

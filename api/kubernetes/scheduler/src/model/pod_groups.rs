@@ -6,12 +6,11 @@ use kelson_sched::{ClusterEvents, FilterSet, GroupFailure, GroupPreemption, Grou
 use rustc_hash::FxHashMap;
 
 use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
-use crate::model::group_requests::GroupObstacle;
 use crate::model::{Model, SCHEDULER_ERROR};
-use crate::pod_groups::Group;
 use crate::pod_groups::messages::{GROUP_UNSCHEDULABLE, shortfall};
 use crate::pod_groups::status::SCHEDULED;
 use crate::pod_groups::view::GroupApi;
+use crate::pod_groups::{Group, GroupObstacle};
 
 impl Model {
     /// Places the waiting pods of a group if enough of them find a node, or else preempts for them.
@@ -26,7 +25,13 @@ impl Model {
     /// Returns the request of a group. `None` if it cannot be tried; the group is reported and queued again then.
     pub(super) fn group_request(&mut self, entry: PodId, now: u64, batch: &mut BatchResult) -> Option<GroupRequest> {
         match self.prepare_group(entry)? {
-            Ok(request) => return Some(request),
+            Ok(mut request) => {
+                self.report_misfits(entry);
+                if !self.queues.is_enabled || self.job_spec(entry).is_none() {
+                    self.narrow_to_next_start(entry, &mut request);
+                }
+                return Some(request);
+            }
             Err(GroupObstacle::Gated(why)) => {
                 tracing::trace!(why, "pod group not tried");
                 let waiting = self.pod_groups.get(entry).filter(|group| group.victims == 0).map(|group| &group.waiting);
@@ -68,7 +73,8 @@ impl Model {
         }
         // The next attempt preempts for the other pods, or reports them. Without such pods the entry stays in flight
         // until all are bound, so that refused bindings prolong its backoff.
-        if placement.contains(&None) {
+        let has_further_steps = self.pod_groups.get(entry).is_some_and(|group| group.gang().is_some());
+        if placement.contains(&None) || has_further_steps {
             self.queue_group(entry, now);
         }
         Ok(())
@@ -144,6 +150,9 @@ impl Model {
         }
         if group.waiting.iter().filter_map(|id| self.pods.get(id)).any(|pod| pod.view.never_preempts) {
             return Err(Some("not eligible due to preemptionPolicy=Never.".into()));
+        }
+        if group.is_delayed {
+            return Err(Some("not eligible before the end of spec.preemptionDelay.".into()));
         }
 
         self.update_disrupted_pods();

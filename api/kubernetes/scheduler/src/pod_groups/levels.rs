@@ -2,12 +2,42 @@
 
 use std::sync::Arc;
 
+use kelson_objects::json_view;
 use kelson_sched::GroupRequest;
 
-use crate::pod_groups::view::TopologyConstraint;
+use crate::raw;
 
 /// Most levels of a topology.
 pub const MAX_LEVELS: usize = 16;
+
+/// A topology constraint in the terms of KAI. Empty strings are not set.
+#[json_view]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopologyConstraint {
+    /// Name of a Topology.
+    pub topology: String,
+    /// Node label of the largest domain that the group may have.
+    #[serde(rename = "requiredTopologyLevel")]
+    pub required: String,
+    /// Node label of the first level to try.
+    #[serde(rename = "preferredTopologyLevel")]
+    pub preferred: String,
+}
+
+impl TopologyConstraint {
+    pub fn of(annotations: &raw::Annotations<'_>) -> Option<TopologyConstraint> {
+        let constraint = TopologyConstraint {
+            topology: annotations.topology.to_string(),
+            required: annotations.required_level.to_string(),
+            preferred: annotations.preferred_level.to_string(),
+        };
+        Some(constraint).filter(TopologyConstraint::is_set)
+    }
+
+    pub fn is_set(&self) -> bool {
+        *self != TopologyConstraint::default()
+    }
+}
 
 /// Sets the levels of a request: from the preferred one, or the smallest, up to the required one. `hierarchy` begins
 /// with the largest domains. `key` is the constraint of Kubernetes' API, which need not be in the hierarchy.

@@ -7,18 +7,40 @@ pub mod levels;
 pub mod messages;
 pub mod settings;
 pub mod status;
+pub mod subgroups;
 pub mod view;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use kelson_sched::PodId;
-use rustc_hash::FxHashMap;
+use kelson_sched::{Gang, PodId};
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::convert::set_entry;
 use crate::pod_groups::settings::GroupSettings;
 use crate::pod_groups::status::ConditionQueue;
 use crate::pod_groups::view::{GroupApi, GroupKey, PodGroupView, TopologyView};
+
+/// Why a group is not tried.
+#[derive(Clone, Debug)]
+pub enum GroupObstacle {
+    /// kube-scheduler does not queue such a group, and reports nothing.
+    Gated(String),
+    /// Objects or pods are missing.
+    Incomplete(String),
+    Invalid(String),
+}
+
+/// What is known about a gang of KAI that may run below its minimum.
+#[derive(Debug, Default)]
+pub struct Staleness {
+    /// Time since which the gang is stale, in milliseconds since 1970.
+    pub since: Option<u64>,
+    /// This process has seen the gang while it was not stale, so a time that KAI has recorded is out of date.
+    pub was_healthy: bool,
+    /// A member has succeeded, so the gang is finishing.
+    pub is_finishing: bool,
+}
 
 /// A group that has pods.
 #[derive(Debug, Default)]
@@ -44,9 +66,21 @@ pub struct Group {
     pub partial_since: Option<u64>,
     /// Number of pods that are being evicted for the group.
     pub victims: u32,
+    /// The subgroups with the levels of their topologies. It is reset when the PodGroup or a Topology changes.
+    pub resolved_gang: OnceLock<Result<Arc<Gang>, GroupObstacle>>,
+    pub staleness: Staleness,
+    /// The group is within its `preemptionDelay`.
+    pub is_delayed: bool,
+    /// The time of its entry in `PodGroups::timers`.
+    timer: Option<u64>,
 }
 
 impl Group {
+    /// Returns the subgroups without their topologies.
+    pub fn gang(&self) -> Option<&Arc<Gang>> {
+        Some(&self.object.as_ref()?.subgroups.as_ref()?.gang)
+    }
+
     /// Returns the number of pods without which no pod of the group is placed, at least 1.
     pub fn minimum(&self) -> usize {
         self.object.as_ref().map_or(0, |object| object.minimum).max(self.label_minimum).max(1)
@@ -67,7 +101,7 @@ impl Group {
         match self.key.api {
             GroupApi::Kubernetes => self.object.as_ref().is_some_and(|object| object.is_evicted_whole),
             GroupApi::Coscheduling => settings.coscheduling_preemption && self.minimum() > 1,
-            GroupApi::Kai => self.minimum() > 1,
+            GroupApi::Kai => self.minimum() > 1 || self.gang().is_some(),
         }
     }
 }
@@ -82,6 +116,12 @@ pub struct PodGroups {
     objects: FxHashMap<GroupKey, Arc<PodGroupView>>,
     pub topologies: FxHashMap<Arc<str>, Arc<TopologyView>>,
     pub conditions: ConditionQueue,
+    /// Uids of the pods of KAI's groups that have succeeded, or terminate on a node. They are no members any more.
+    pub departed: FxHashMap<GroupKey, FxHashSet<Arc<str>>>,
+    /// For PodGroups with a `preemptionDelay`: the time of the last eviction, in milliseconds since 1970.
+    pub last_evictions: FxHashMap<GroupKey, u64>,
+    /// The groups that are examined again at a time of the model. Each has at most one entry.
+    timers: BTreeSet<(u64, PodId)>,
 }
 
 impl PodGroups {
@@ -106,6 +146,35 @@ impl PodGroups {
     /// Returns the queue entry of a member's group.
     pub fn entry_of(&self, pod: PodId) -> Option<PodId> {
         self.by_pod.get(&pod).copied()
+    }
+
+    /// Returns the queue entry of a group that has pods.
+    pub fn find(&self, key: &GroupKey) -> Option<PodId> {
+        self.by_key.get(key).copied()
+    }
+
+    /// Lets the timer of a group expire no later than `time`.
+    pub fn set_timer(&mut self, entry: PodId, time: u64) {
+        let Some(group) = self.groups.get_mut(&entry) else { return };
+        if group.timer.is_some_and(|earlier| earlier <= time) {
+            return;
+        }
+        if let Some(later) = group.timer.replace(time) {
+            self.timers.remove(&(later, entry));
+        }
+        self.timers.insert((time, entry));
+    }
+
+    pub fn next_timer(&self) -> Option<u64> {
+        self.timers.first().map(|(time, _)| *time)
+    }
+
+    /// Removes an expired timer, and returns the queue entry of its group.
+    pub fn pop_timer(&mut self, now: u64) -> Option<PodId> {
+        self.next_timer().filter(|time| *time <= now)?;
+        let (_, entry) = self.timers.pop_first()?;
+        self.groups.entry(entry).and_modify(|group| group.timer = None);
+        Some(entry)
     }
 
     pub fn has_object(&self, key: &GroupKey) -> bool {
@@ -137,11 +206,15 @@ impl PodGroups {
         }
         if group.placed.is_empty() {
             group.reached_minimum = None;
+            group.staleness.is_finishing = false;
         }
         if group.bound.is_empty() || group.waiting.is_empty() {
             group.partial_since = None;
         }
         if group.waiting.is_empty() && group.gated.is_empty() && group.placed.is_empty() {
+            if let Some(time) = group.timer {
+                self.timers.remove(&(time, entry));
+            }
             self.by_key.remove(&group.key);
             self.groups.remove(&entry);
         }

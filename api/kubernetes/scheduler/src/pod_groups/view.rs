@@ -1,13 +1,17 @@
 //! The three kinds of PodGroup, topologies, and the references of pods to their groups.
 
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
+use kelson_common::duration::GoDuration;
 use kelson_objects::json_view;
-use kelson_wire::kube::ObjectMeta;
 use kelson_wire::kube::meta::null_default;
+use kelson_wire::kube::{ObjectMeta, timestamp};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
+use crate::pod_groups::levels::TopologyConstraint;
+use crate::pod_groups::subgroups::{self, RawSubgroup, Subgroups};
 use crate::queues::view::JobTerms;
 use crate::{convert, raw};
 
@@ -15,6 +19,8 @@ const GROUP: &str = "scheduling.x-k8s.io/pod-group";
 /// Labels of earlier versions of the coscheduling plugin.
 const OLD_GROUP: &str = "pod-group.scheduling.sigs.k8s.io/name";
 const OLD_MINIMUM: &str = "pod-group.scheduling.sigs.k8s.io/min-available";
+/// KAI's default for `stalenessGracePeriod`.
+const DEFAULT_GRACE_PERIOD: GoDuration = GoDuration::millis(60_000);
 /// Type of the condition that the scheduler writes to a PodGroup of Kubernetes.
 pub const INITIALLY_SCHEDULED: &str = "PodGroupInitiallyScheduled";
 
@@ -35,35 +41,6 @@ pub struct GroupKey {
     pub api: GroupApi,
     pub namespace: Arc<str>,
     pub name: Arc<str>,
-}
-
-/// A topology constraint in the terms of KAI. Empty strings are not set.
-#[json_view]
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TopologyConstraint {
-    /// Name of a Topology.
-    pub topology: String,
-    /// Node label of the largest domain that the group may have.
-    #[serde(rename = "requiredTopologyLevel")]
-    pub required: String,
-    /// Node label of the first level to try.
-    #[serde(rename = "preferredTopologyLevel")]
-    pub preferred: String,
-}
-
-impl TopologyConstraint {
-    fn of(annotations: &raw::Annotations<'_>) -> Option<TopologyConstraint> {
-        let constraint = TopologyConstraint {
-            topology: annotations.topology.to_string(),
-            required: annotations.required_level.to_string(),
-            preferred: annotations.preferred_level.to_string(),
-        };
-        Some(constraint).filter(TopologyConstraint::is_set)
-    }
-
-    fn is_set(&self) -> bool {
-        *self != TopologyConstraint::default()
-    }
 }
 
 /// What a pod says about its group.
@@ -111,6 +88,39 @@ impl GroupCondition {
     }
 }
 
+/// The periods of KAI's PodGroup in milliseconds, and its times in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupTimes {
+    /// Time for which the gang may run below its minimum. `None` has no limit.
+    pub grace_period: Option<u64>,
+    /// Time since which KAI has seen it below its minimum.
+    pub stale_since: Option<u64>,
+    /// Time after `delay_start` in which no pod is evicted for the group.
+    pub preemption_delay: u64,
+    /// The creation of the group, or its last eviction by KAI.
+    pub delay_start: u64,
+}
+
+impl GroupTimes {
+    fn read(meta: &raw::Meta<'_>, spec: &RawSpec) -> Result<GroupTimes, String> {
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let time = |text: &str| Some(millis(timestamp::parse(text)?.duration_since(UNIX_EPOCH).ok()?));
+        let period = |field: &str, text: &Option<String>| {
+            let parsed = text.as_deref().map(GoDuration::parse).transpose();
+            parsed.map_err(|_| format!("spec.{field} is no duration: give it a unit, as in 90s or 5m"))
+        };
+        let grace_period = period("stalenessGracePeriod", &spec.staleness_grace_period)?;
+        let preemption_delay = period("preemptionDelay", &spec.preemption_delay)?;
+        let created = meta.creation_timestamp.as_deref().and_then(time);
+        Ok(GroupTimes {
+            grace_period: grace_period.unwrap_or(DEFAULT_GRACE_PERIOD).non_negative().map(millis),
+            stale_since: time(&meta.annotations.stale_since),
+            preemption_delay: preemption_delay.map_or(0, |delay| millis(delay.std())),
+            delay_start: created.max(time(&meta.annotations.last_eviction)).unwrap_or(0),
+        })
+    }
+}
+
 /// A PodGroup of any of the APIs.
 #[derive(Debug)]
 pub struct PodGroupView {
@@ -129,8 +139,11 @@ pub struct PodGroupView {
     /// The key of `schedulingConstraints.topology`.
     pub topology_key: Option<Arc<str>>,
     pub constraint: Option<TopologyConstraint>,
-    /// A field that is set, and that this scheduler cannot honour.
-    pub unsupported: Option<&'static str>,
+    /// With subgroups, `minimum` is the least number of pods that meets their minima.
+    pub subgroups: Option<Subgroups>,
+    pub times: GroupTimes,
+    /// What the owner has to change before the group is scheduled.
+    pub defect: Option<String>,
     /// The condition [`INITIALLY_SCHEDULED`].
     pub condition: Option<GroupCondition>,
 }
@@ -141,6 +154,15 @@ pub struct TopologyView {
     meta: ObjectMeta,
     /// Node labels, from the largest domains to the smallest.
     pub levels: Vec<Arc<str>>,
+    /// Other names of levels, each with its node label.
+    aliases: Vec<(String, String)>,
+}
+
+impl TopologyView {
+    /// Returns the node label of a level that is given by its label or its alias.
+    pub fn node_label<'a>(&'a self, level: &'a str) -> &'a str {
+        self.aliases.iter().find(|(alias, _)| alias == level).map_or(level, |(_, label)| label)
+    }
 }
 
 convert::keyed!(PodGroupView from RawGroup<'_>, TopologyView from raw::Object<'_, RawLevels>);
@@ -169,7 +191,10 @@ struct RawSpec {
     priority_class_name: Option<String>,
     preemptibility: Option<String>,
     topology_constraint: Option<TopologyConstraint>,
-    sub_groups: Option<Vec<IgnoredAny>>,
+    min_sub_group: Option<i64>,
+    sub_groups: Vec<RawSubgroup>,
+    staleness_grace_period: Option<String>,
+    preemption_delay: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -199,6 +224,7 @@ struct RawLevels {
 struct RawLevel {
     #[serde(alias = "nodeLabel")]
     key: Option<String>,
+    alias: Option<String>,
 }
 
 impl RawLevels {
@@ -214,7 +240,9 @@ struct RawStatus {
 
 impl From<RawGroup<'_>> for PodGroupView {
     fn from(raw: RawGroup<'_>) -> PodGroupView {
-        let spec = raw.spec;
+        let mut spec = raw.spec;
+        let times = GroupTimes::read(&raw.metadata, &spec);
+        let subgroups = Subgroups::read(spec.min_sub_group, std::mem::take(&mut spec.sub_groups));
         // Items in lists of built-in kinds have no `apiVersion`.
         let (api, minimum) = match spec.scheduling_policy {
             _ if raw.api_version.starts_with("scheduling.run.ai/") => (GroupApi::Kai, spec.min_member),
@@ -224,8 +252,18 @@ impl From<RawGroup<'_>> for PodGroupView {
         let unsupported = [
             spec.parent_composite_pod_group_name.map(|_| "parentCompositePodGroupName"),
             spec.resource_claims.filter(|claims| !claims.is_empty()).map(|_| "resourceClaims"),
-            spec.sub_groups.filter(|groups| !groups.is_empty()).map(|_| "subGroups"),
         ];
+        let refusal = |field| format!("this scheduler does not support spec.{field}: create the PodGroup without it");
+        let has_two_minima = spec.min_member.is_some() && spec.min_sub_group.is_some();
+        let defects = [
+            unsupported.into_iter().flatten().next().map(refusal),
+            has_two_minima.then(|| "spec.minMember and spec.minSubGroup exclude each other: remove one".into()),
+            subgroups.as_ref().err().cloned(),
+            times.as_ref().err().cloned(),
+        ];
+        let defect = defects.into_iter().flatten().next();
+        let subgroups = subgroups.ok().flatten();
+        let least_pods = subgroups.as_ref().map(|subgroups| subgroups.gang.least_pods());
         let constraint = spec.topology_constraint.filter(TopologyConstraint::is_set);
         let meta = convert::meta(&raw.metadata);
         PodGroupView {
@@ -233,13 +271,15 @@ impl From<RawGroup<'_>> for PodGroupView {
             terms: JobTerms::new([&spec.queue, &spec.priority_class_name, &spec.preemptibility].map(Option::as_deref))
                 .or(&JobTerms::of_labels(&raw.metadata, None)),
             generation: raw.metadata.generation.unwrap_or(0),
-            minimum: minimum.and_then(|count| usize::try_from(count).ok()).unwrap_or(0),
+            minimum: least_pods.or(minimum.map(subgroups::count)).unwrap_or(0),
             priority: (api == GroupApi::Kubernetes).then_some(spec.priority.unwrap_or(0)),
             never_preempts: spec.preemption_policy.as_deref() == Some("Never"),
             is_evicted_whole: spec.disruption_mode.is_some_and(|mode| mode.all.is_some()),
             topology_key: spec.scheduling_constraints.and_then(|constraints| constraints.labels().next()),
             constraint: constraint.or_else(|| TopologyConstraint::of(&raw.metadata.annotations)),
-            unsupported: unsupported.into_iter().flatten().next(),
+            subgroups,
+            times: times.ok().filter(|_| api == GroupApi::Kai && defect.is_none()).unwrap_or_default(),
+            defect,
             condition: raw.status.conditions.into_iter().flatten().find(|one| one.kind == INITIALLY_SCHEDULED),
             meta,
         }
@@ -248,6 +288,8 @@ impl From<RawGroup<'_>> for PodGroupView {
 
 impl From<raw::Object<'_, RawLevels>> for TopologyView {
     fn from(raw: raw::Object<'_, RawLevels>) -> TopologyView {
-        TopologyView { meta: convert::meta(&raw.metadata), levels: raw.spec.labels().collect() }
+        let named = |level: &RawLevel| level.alias.clone().filter(|alias| !alias.is_empty()).zip(level.key.clone());
+        let aliases = raw.spec.levels.iter().flatten().filter_map(named).collect();
+        TopologyView { meta: convert::meta(&raw.metadata), levels: raw.spec.labels().collect(), aliases }
     }
 }

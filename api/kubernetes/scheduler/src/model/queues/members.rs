@@ -9,6 +9,7 @@ use kelson_wire::kube::{Keyed, timestamp};
 
 use crate::binding::BatchResult;
 use crate::devices::view::claim_name;
+use crate::model::subgroups::role_of;
 use crate::model::{Model, PodStage, SCHEDULER_ERROR};
 use crate::pod_groups::Group;
 use crate::queues::messages::SHARED_GPU;
@@ -73,6 +74,7 @@ impl Model {
         spec.never_evicts = view.never_preempts;
         spec.minimum = group.map_or(1, |group| self.gang_minimum(group));
         spec.is_indivisible = group.and_then(|group| group.object.as_ref()).is_some_and(|one| one.is_evicted_whole);
+        group.into_iter().for_each(|group| self.describe_gang(group, view, &mut spec));
         Some(spec)
     }
 
@@ -214,6 +216,7 @@ impl Model {
         let group_created = group.and_then(|object| object.meta().creation_timestamp.as_deref());
         member.created = group_created.map_or_else(|| view.created(), millis);
         member.stage = stage;
+        member.role = role_of(view, spec.gang.as_deref());
         // The clock of a node can be ahead.
         let now = self.queues.epoch + now;
         member.started = Some(view.state().started).filter(|at| (1..now).contains(at)).unwrap_or(now);

@@ -107,6 +107,7 @@ spec:
                         topology: {type: string}
                         requiredTopologyLevel: {type: string}
                         preferredTopologyLevel: {type: string}
+              preemptionDelay: {type: string, pattern: '^\+?(0|([0-9]*\.?[0-9]+(ns|us|µs|ms|s|m|h))+)$'}
               stalenessGracePeriod: {type: string, pattern: '^[-+]?(0|([0-9]*\.?[0-9]+(ns|us|µs|ms|s|m|h))+)$'}
               markUnschedulable: {type: boolean, description: Has no effect.}
               schedulingBackoff: {type: integer, description: Has no effect.}
@@ -138,7 +139,10 @@ spec:
                 type: array
                 minItems: 1
                 maxItems: 16
-                items: {type: object, required: [nodeLabel], properties: {nodeLabel: {type: string}}}
+                items:
+                  type: object
+                  required: [nodeLabel]
+                  properties: {nodeLabel: {type: string}, alias: {type: string}}
 ---
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass

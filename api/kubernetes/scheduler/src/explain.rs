@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use std::sync::Arc;
 
 use crate::features::Features;
+use crate::grouper::lineage::WAITING_FOR_WORKLOAD;
 use crate::kinds::{POD_GROUPS, QUEUED_GROUPS, TOPOLOGIES};
 use crate::model::Model;
 use crate::settings::Settings;
@@ -216,7 +217,8 @@ impl Model {
         let entry = self.pod_groups.entry_of(*id);
         let is_queued = self.job_spec(entry.unwrap_or(*id)).is_some();
         // Only the running scheduler knows the reservation and the evictions in progress.
-        let reported = pod.condition.as_ref().filter(|_| is_queued).map(|one| one.message.to_string());
+        let condition = pod.condition.as_ref().filter(|one| is_queued || *one.reason == *WAITING_FOR_WORKLOAD);
+        let reported = condition.map(|one| one.message.to_string());
         reported.or_else(|| self.why_group_waits(entry?))
     }
 

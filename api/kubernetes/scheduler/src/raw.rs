@@ -12,6 +12,8 @@ use kelson_wire::kube::meta::null_default;
 use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use crate::grouper::terms::KeptAnnotations;
+
 /// String that is borrowed if it has no escapes. Numbers are accepted because quantities can be numbers. `null` is an
 /// empty string.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -129,12 +131,16 @@ pub struct OwnerReference<'a> {
     pub api_version: Text<'a>,
     pub kind: Text<'a>,
     pub name: Text<'a>,
+    pub uid: Text<'a>,
     #[serde(deserialize_with = "null_default")]
     pub controller: bool,
 }
 
 #[json_view]
 pub struct Annotations<'a> {
+    /// Those of the pod grouper that have no field here.
+    #[serde(flatten)]
+    pub others: KeptAnnotations,
     #[serde(rename = "pod-group-name")]
     pub pod_group: Text<'a>,
     #[serde(rename = "kai.scheduler/stale-podgroup-timestamp")]

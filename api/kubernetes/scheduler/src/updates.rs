@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 use crate::default_spread::{PairsView, SelectorView};
 use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
+use crate::grouper::workload::Workload;
 use crate::pod_groups::view::{PodGroupView, TopologyView};
 use crate::queues::view::{JobView, PriorityClassView, QueueView};
 use crate::view::{BudgetView, NamespaceView, NodeView, PodView};
@@ -79,6 +80,7 @@ kinds! {
     queues: QueueView,
     priority_classes: PriorityClassView,
     jobs: JobView,
+    owners: Workload,
     topologies: TopologyView,
     storage_classes: ClassView,
     csi_drivers: DriverView,

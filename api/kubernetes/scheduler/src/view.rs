@@ -12,7 +12,8 @@ use serde::{Deserialize, Deserializer};
 
 use crate::convert::{keyed, meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
-use crate::pod_groups::view::GroupReference;
+use crate::grouper::lineage::Lineage;
+use crate::pod_groups::view::{GroupApi, GroupReference};
 use crate::queues::view::JobTerms;
 use crate::{convert, devices, pod_constraints, raw, volumes};
 
@@ -62,6 +63,7 @@ pub struct PodView {
     pub terms: Option<Arc<JobTerms>>,
     /// Controller of the pod, if default spread constraints use its selector.
     pub owner: Option<Arc<Owner>>,
+    pub lineage: Option<Arc<Lineage>>,
     /// Extended resources of the containers, which devices may provide. Empty for a bound pod.
     pub extended: Box<[ContainerResource]>,
     /// `status.extendedResourceClaimStatus` is set.
@@ -234,7 +236,7 @@ pub struct Owner {
 }
 
 /// Parses a time into milliseconds since 1970. Returns 0 for invalid text.
-fn millis(text: &str) -> u64 {
+pub(crate) fn millis(text: &str) -> u64 {
     let since = timestamp::parse(text).and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
@@ -248,13 +250,16 @@ impl From<raw::Pod<'_>> for PodView {
         } else {
             Box::default()
         };
+        let group = GroupReference::of(&pod.metadata, &pod.spec);
+        let has_foreign_group = group.as_ref().is_some_and(|group| group.key.api != GroupApi::Kai);
         let mut view = PodView {
             meta: meta(&pod.metadata),
             node_name: pod.spec.node_name.as_str().into(),
             scheduler_name: pod.spec.scheduler_name.as_str().into(),
             ended: false,
             has_succeeded: false,
-            group: GroupReference::of(&pod.metadata, &pod.spec),
+            group,
+            lineage: Lineage::of(&pod.metadata, has_foreign_group),
             gated: !pod.spec.scheduling_gates.is_empty(),
             priority: pod.spec.priority.unwrap_or(0),
             started: 0,

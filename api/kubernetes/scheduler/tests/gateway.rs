@@ -10,6 +10,8 @@ mod extenders;
 mod groups;
 #[path = "gateway/queues.rs"]
 mod queues;
+#[path = "gateway/workloads.rs"]
+mod workloads;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

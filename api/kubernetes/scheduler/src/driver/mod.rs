@@ -25,6 +25,7 @@ use crate::devices::view::ResourceClaimView;
 use crate::events::ProfileRecorders;
 use crate::extenders::calls::Extenders;
 use crate::extenders::questions::{Answer, LaneKey};
+use crate::grouper::controller::Grouper;
 use crate::metrics::{Attempt, Metrics};
 use crate::model::Model;
 use crate::pod_groups::status::ConditionWrite;
@@ -83,6 +84,7 @@ pub struct Driver {
     metrics: Arc<Metrics>,
     inbox: Arc<Updates>,
     model: Model,
+    grouper: Grouper,
     started: clock::Instant,
     /// Placed pods that wait for a free request slot. No batch is scheduled while more than half a batch waits here.
     binding_queue: VecDeque<BindingCycle>,
@@ -117,8 +119,9 @@ impl Driver {
         inbox: Arc<Updates>,
         recovery: Recovery,
     ) -> Driver {
-        let model = Model::configured(&settings, metrics.clone());
+        let mut model = Model::configured(&settings, metrics.clone());
         Driver {
+            grouper: Grouper::new(client.clone(), model.await_verdicts(), inbox.owners.clone()),
             recovery,
             model,
             started: clock::Instant::now(),
@@ -153,6 +156,7 @@ impl Driver {
     /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
         self.model.queues.epoch = clock::since(std::time::UNIX_EPOCH).as_millis() as u64;
+        shutdown.run_until_cancelled(self.group_existing_pods()).await;
         loop {
             self.apply_updates();
             if !self.schedule_batch().await {
@@ -166,6 +170,7 @@ impl Driver {
             tokio::select! {
                 () = shutdown.cancelled() => break,
                 () = self.inbox.arrived() => {}
+                () = self.grouper.wait() => {}
                 Some(answer) = self.bindings.join_next() => self.on_task_done(answer),
                 Some(answer) = self.delegated.join_next() => self.on_task_done(answer),
                 Some(answer) = self.questions.join_next() => self.on_question_done(answer),
@@ -182,6 +187,19 @@ impl Driver {
             async { while self.bindings.join_next().await.is_some() || self.delegated.join_next().await.is_some() {} };
         if tokio::time::timeout(DRAIN, drained).await.is_err() {
             tracing::warn!("stopped with unanswered bindings");
+        }
+    }
+
+    /// Waits for the terms of the pods that exist at the start, so that the first batch sees all of them.
+    async fn group_existing_pods(&mut self) {
+        self.apply_updates();
+        while let Some(deadline) = self.grouper.start_deadline() {
+            tokio::select! {
+                () = self.inbox.arrived() => {}
+                () = self.grouper.wait() => {}
+                () = tokio::time::sleep_until(deadline) => {}
+            }
+            self.apply_updates();
         }
     }
 
@@ -202,6 +220,7 @@ impl Driver {
         }
         let inbox = &self.inbox;
         let model = &mut self.model;
+        let grouper = &mut self.grouper;
         let quarantine = &self.recovery.quarantine;
         quarantine.apply(&inbox.namespaces, |delta| model.namespace_changed(delta, now));
         quarantine.apply(&inbox.budgets, |delta| model.budget_changed(delta));
@@ -217,7 +236,10 @@ impl Driver {
         quarantine.apply(&inbox.queues, |delta| model.queue_changed(delta));
         quarantine.apply(&inbox.priority_classes, |delta| model.priority_class_changed(delta));
         quarantine.apply(&inbox.jobs, |delta| model.job_changed(delta));
-        quarantine.apply(&inbox.pod_groups, |delta| model.group_changed(delta, now));
+        quarantine.apply(&inbox.pod_groups, |delta| {
+            model.group_changed(delta, now);
+            grouper.group_changed(delta);
+        });
         quarantine.apply(&inbox.topologies, |delta| model.topology_changed(delta, now));
         quarantine.apply(&inbox.nodes, |delta| model.node_changed(delta, now));
         quarantine.apply(&inbox.storage_classes, |delta| model.class_changed(delta, now));
@@ -233,7 +255,14 @@ impl Driver {
         quarantine.apply(&inbox.resource_slices, |delta| model.resource_slice_changed(delta, now));
         quarantine.apply(&inbox.device_classes, |delta| model.device_class_changed(delta, now));
         quarantine.apply(&inbox.resource_claims, |delta| model.resource_claim_changed(delta, now));
-        quarantine.apply(&inbox.pods, |delta| model.pod_changed(delta, now));
+        quarantine.apply(&inbox.pods, |delta| {
+            model.pod_changed(delta, now);
+            grouper.pod_changed(delta);
+        });
+        quarantine.apply(&inbox.owners, |delta| grouper.owner_changed(delta));
+        for (uid, verdict) in grouper.step() {
+            model.set_verdict(&uid, verdict, now);
+        }
         self.resume_volume_waits();
         self.resume_device_waits();
     }

@@ -20,6 +20,7 @@ mod queues;
 mod reports;
 mod subgroups;
 mod volumes;
+mod workloads;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -38,6 +39,7 @@ use crate::devices::DeviceObjects;
 use crate::devices::cel::Cel;
 use crate::extenders::lanes::Lanes;
 use crate::features::Features;
+use crate::grouper::lineage::Verdict;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
 use crate::pod_groups::PodGroups;
@@ -85,6 +87,8 @@ pub(super) struct TrackedPod {
     extended_claim: Option<Arc<str>>,
     /// The current binding cycle has written `status.nominatedNodeName`.
     is_announced: bool,
+    /// What the pod grouper has last said about the pod.
+    verdict: Verdict,
 }
 
 /// State of the scheduler.
@@ -106,6 +110,8 @@ pub struct Model {
     has_news_for_backoff: bool,
     /// Pods with scheduling gates.
     gated: FxHashSet<PodId>,
+    /// A pod grouper runs, and pods with owners wait for it.
+    awaits_verdicts: bool,
     /// Bound pods that the watch has not shown yet, oldest first, each with the time of the next check.
     unconfirmed: VecDeque<(u64, PodId)>,
     /// Latest unsent report of each pod, in the order of `report_queue`.
@@ -172,6 +178,7 @@ impl Model {
             last_classified: None,
             has_news_for_backoff: false,
             gated: FxHashSet::default(),
+            awaits_verdicts: false,
             unconfirmed: VecDeque::new(),
             reports: FxHashMap::default(),
             report_queue: VecDeque::new(),
@@ -254,6 +261,7 @@ impl Model {
                 reported: None,
                 extended_claim: None,
                 is_announced: false,
+                verdict: Verdict::Undecided,
             };
             self.pods.insert(id, tracked);
             id
@@ -343,7 +351,7 @@ impl Model {
             return;
         }
         tracked.since.get_or_insert(now);
-        if self.join_group(view, id, now) {
+        if self.hold_for_workload(view, id, now) || self.join_group(view, id, now) {
             return;
         }
         let Some(tracked) = self.pods.get_mut(&id) else { return };

@@ -54,6 +54,7 @@ async fn conflicts(client: &Client, manifest: &Value) -> Result<bool, ApiError> 
 
     let path = format!("/apis/{}/{resource}/{}", object.api_version(), object.metadata().name());
     match client.get_path::<Value>(&path, &[]).await {
+        Ok(installed) if is_of_earlier_release(&installed) => Ok(false),
         Ok(installed) => {
             // `kubectl apply` would remove these fields of a class with the same value.
             let is_customized = ["description", "globalDefault"].iter().any(|field| installed.get(field).is_some());
@@ -62,4 +63,10 @@ async fn conflicts(client: &Client, manifest: &Value) -> Result<bool, ApiError> 
         Err(error) if error.is_not_found() => Ok(false),
         Err(error) => Err(error),
     }
+}
+
+/// Whether a CRD is Kelson's own PodGroup from before subgroups, which allowed none. The present one replaces it.
+fn is_of_earlier_release(installed: &Value) -> bool {
+    let bound = "/spec/versions/0/schema/openAPIV3Schema/properties/spec/properties/subGroups/maxItems";
+    installed.pointer(bound).and_then(Value::as_i64) == Some(0)
 }

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use crate::cluster::Cluster;
+use crate::pods::class::PodClass;
 use crate::queues::amounts::Amounts;
 use crate::queues::jobs::{JobId, Jobs, Unit, Wait};
 
@@ -50,6 +52,16 @@ impl Backlog {
             self.reported = Some(wait.clone());
         }
         jobs
+    }
+}
+
+impl Cluster {
+    /// Whether the labels of a pod can decide where it fits. Otherwise pods of different workloads can share a backlog.
+    pub fn filters_by_pod_labels(&self, class: &PodClass) -> bool {
+        let terms = &class.pod_terms;
+        let has_required =
+            !terms.hard_spread.is_empty() || !terms.affinity.is_empty() || !terms.anti_affinity.is_empty();
+        has_required || self.state.pod_counts.has_terms(terms.label_set)
     }
 }
 

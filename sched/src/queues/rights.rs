@@ -107,7 +107,9 @@ impl Rights {
 
     fn may_move(&self, victim: &Victim) -> bool {
         let is_smaller = self.moves_below.is_none_or(|bound| victim.request.0 < bound.0);
-        is_smaller && (self.means.moves == Moves::Only || self.movable_queues.contains(&victim.queue))
+        is_smaller
+            && !victim.has_devices
+            && (self.means.moves == Moves::Only || self.movable_queues.contains(&victim.queue))
     }
 
     fn right_to_evict(&self, jobs: &Jobs, claimant: &Unit, victim: &Victim) -> Option<Ground> {
@@ -213,7 +215,7 @@ fn has_borrowed(jobs: &Jobs, victim: &Victim, claimant: &Unit, resource: usize) 
     let mut used = Amounts::default();
     used.0[resource] = victim.request.0[resource];
     let certain = |level: &Queue| if victim.is_starting { Amounts::default() } else { -level.usage.starting };
-    let has_quota = |id: usize| (1..UNLIMITED).contains(&tree.queues[id].spec.quota.0[resource]);
+    let has_quota = |id: usize| tree.queues[id].spec.quota.0[resource] > 0;
     used.0[resource] > 0
         && tree.standing(victim.queue, claimant.queue, used, |level| certain(level) - level.usage.nominated)
             != Tier::Guaranteed

@@ -43,6 +43,8 @@ pub(super) struct Victim {
     pub is_starting: bool,
     /// The pods run in the reservation of the claimant.
     pub is_borrower: bool,
+    /// A pod has claims. A trial cannot tell where the new claims of its replacement would fit.
+    pub has_devices: bool,
 }
 
 impl Victim {
@@ -68,6 +70,7 @@ impl Victim {
             started: members().map(|one| one.started).min()?,
             is_surplus: remaining.take(pods.len() + 1).count() > pods.len(),
             is_starting: members().all(|one| one.is_starting),
+            has_devices: members().any(|one| one.pod.class.template.has_devices()),
             is_borrower: members().all(|one| one.lender == Some(claimant.pods[0].id)),
         })
     }
@@ -95,13 +98,13 @@ struct QueueCost {
 }
 
 impl QueueCost {
-    fn of(queue: &Queue, request: Amounts) -> QueueCost {
-        let tier = queue.tier(request.leading(), Amounts::default());
+    fn of(queue: &Queue, request: Amounts, added: Amounts) -> QueueCost {
+        let tier = queue.tier(request.leading(), added);
         QueueCost {
             is_within_share: tier != Tier::OverShare,
             is_within_quota: tier == Tier::Guaranteed,
             priority: queue.spec.priority,
-            load: Reverse(queue.load(request, Amounts::default())),
+            load: Reverse(queue.load(request, added)),
             allowance: Reverse(queue.allowance.0),
             created: Reverse(queue.spec.created),
         }
@@ -114,14 +117,12 @@ pub(super) struct Cost {
     /// The node had no victims when it was ranked.
     is_unknown: bool,
     is_running: bool,
-    /// An ancestor of the claimant would pass its share, which a victim below that ancestor avoids.
-    strains_ancestor: bool,
     /// `None` if the claimant waits for the end of the pod.
     pub ground: Option<Ground>,
     /// The request of a job that is moved. Small ones find room most easily.
     moved: [i128; 3],
-    /// On the level where the paths part, and on the lowest one.
-    queues: [QueueCost; 2],
+    /// On the top level, on the level where the paths part, and on the lowest one.
+    queues: [QueueCost; 3],
     /// The priority of the job, or the number of reservations that a pod has outlasted.
     rank: i64,
     stops_job: bool,
@@ -157,17 +158,15 @@ impl Cost {
     ) -> Cost {
         let tree = &jobs.tree;
         let rival = tree.rival(victim.queue, claimant.queue).unwrap_or(victim.queue);
-        let own = tree.rival(claimant.queue, victim.queue).filter(|own| *own != claimant.queue);
-        let passes_share =
-            |own: usize| tree.queues[own].tier(claimant.request.leading(), claimant.request) == Tier::OverShare;
+        let top = tree.path(rival).last().unwrap_or(rival);
+        let added = |id: usize| if tree.is_within(claimant.queue, id) { claimant.request } else { Amounts::default() };
         let size = victim.request.part_of(tree.capacity(victim.queue), victim.request);
         let steps = now.saturating_sub(victim.started) / LOSS_STEP;
         Cost {
             is_running: !victim.is_starting,
-            strains_ancestor: own.is_some_and(passes_share),
             ground: Some(ground),
             moved: if ground == Ground::Consolidation { victim.request.0 } else { [0; 3] },
-            queues: [rival, victim.queue].map(|id| QueueCost::of(&tree.queues[id], victim.request)),
+            queues: [top, rival, victim.queue].map(|id| QueueCost::of(&tree.queues[id], victim.request, added(id))),
             rank: jobs.jobs[&victim.job].spec.priority.into(),
             stops_job: !victim.is_surplus,
             extent: size.saturating_mul(steps.into()),

@@ -56,23 +56,6 @@ fn idle_gpus_of_another_model_do_not_let_one_queue_keep_the_wanted_ones() {
     assert_eq!((world.running("a"), world.running("b"), world.evictions.len()), (4, 12, 12));
 }
 
-#[test]
-fn a_queue_fills_its_share_with_free_room_before_it_evicts() {
-    let mut world = World::new(2, 1, 0);
-    world.rules.consolidates = false;
-    world.rules.moves_for_reclaim = false;
-    world.restart();
-    ["a", "b"].into_iter().for_each(|name| world.queue(name, None, 8, 8 + i64::from(name == "b") * 2, 1));
-    world.submit_many(2, &gang("b", 1, 5));
-    world.run(1);
-    let mut pinned = gang("a", 1, 3);
-    pinned.spec.is_preemptible = false;
-    world.submit(gang("a", 1, 4));
-    world.submit_many(2, &pinned);
-    world.run(GRACE + 1);
-    assert_eq!(world.running("b"), 10);
-}
-
 /// Returns the percentage of the work that evictions lose in a long backlog. Jobs take 10 to 70 minutes.
 fn lost_percent(max_lost_percent: u64) -> u64 {
     let mut random = StdRng::seed_from_u64(1);

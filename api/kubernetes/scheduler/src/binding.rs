@@ -120,11 +120,13 @@ pub enum EvictionCause {
     Backfill,
     /// The preemptor has a higher priority in the same queue.
     QueuePriority,
+    /// It fits on another node, and the preemptor only on its node.
+    Consolidation,
 }
 
 impl EvictionCause {
     /// All results of [`EvictionCause::label`].
-    pub const LABELS: &[&str] = &["backfill", "partial_gang", "preempt", "priority", "reclaim"];
+    pub const LABELS: &[&str] = &["backfill", "consolidation", "partial_gang", "preempt", "priority", "reclaim"];
 
     /// Returns the value of the label `cause` in metrics. A cause that KAI has too is named like its action.
     pub fn label(self) -> &'static str {
@@ -133,6 +135,7 @@ impl EvictionCause {
             EvictionCause::PartialGang => "partial_gang",
             EvictionCause::Reclaim => "reclaim",
             EvictionCause::Backfill => "backfill",
+            EvictionCause::Consolidation => "consolidation",
             EvictionCause::QueuePriority => "preempt",
         }
     }
@@ -162,6 +165,7 @@ impl Eviction {
             EvictionCause::Group => "preempting to accommodate a higher priority podgroup",
             EvictionCause::Reclaim => "reclaiming resources that the queue has borrowed",
             EvictionCause::Backfill => "evicting backfill for the job that holds the reservation",
+            EvictionCause::Consolidation => "moving the pod so that a waiting job fits",
             EvictionCause::QueuePriority => "preempting for a higher priority job of the queue",
             EvictionCause::PartialGang => "evicting a gang that has too few scheduled pods",
         };
@@ -176,6 +180,7 @@ impl Eviction {
             EvictionCause::Group => format!("Preempted by podgroup {preemptor} on node {node}"),
             EvictionCause::Reclaim => format!("Reclaimed by pod {preemptor} of another queue"),
             EvictionCause::Backfill => format!("Evicted from the reservation of pod {preemptor}"),
+            EvictionCause::Consolidation => format!("Moved to make room for pod {preemptor}"),
             EvictionCause::QueuePriority => format!("Preempted by pod {preemptor} of the same queue"),
             EvictionCause::PartialGang => {
                 format!("Evicted: podgroup {preemptor} was below its minimum for too long")

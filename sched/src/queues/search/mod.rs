@@ -197,7 +197,7 @@ impl<'a> Search<'a> {
         let mut trial = cluster.trial();
         let placed = match self.jobs.jobs[&self.unit.job].spec.has_nested_topology() {
             true => self.place_together(&mut trial, nodes),
-            false => self.place_each(&mut trial, nodes),
+            false => self.place_each(&mut trial, nodes).and_then(|placed| self.trim(&mut trial, placed)),
         };
         let is_valid = placed.is_some()
             && self.place_moved(&mut trial, all_nodes)

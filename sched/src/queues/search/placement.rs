@@ -1,5 +1,7 @@
 //! Placement of the claimant in a trial, on the nodes where room costs least.
 
+use std::collections::BTreeSet;
+
 use rustc_hash::FxHashSet;
 
 use crate::groups::request::GroupRequest;
@@ -13,6 +15,8 @@ use crate::queues::search::{NodeOrder, STEP_WORK, Search, pinned, total_cost};
 const MAX_CHOICES: usize = 16;
 /// Number of emptied nodes up to which a gang with subgroups is tried after each. Then the number doubles each time.
 const SINGLE_STEPS: usize = 8;
+/// Largest product of the pods of a gang and its victims for which all victims are examined again.
+const MAX_TRIMMED: usize = 4096;
 
 impl Search<'_> {
     /// Places the pods of the unit one by one.
@@ -45,6 +49,30 @@ impl Search<'_> {
             }
         }
         Some(placed)
+    }
+
+    /// Puts back the victims for early pods of a gang that those for later pods have made needless.
+    pub(super) fn trim(&mut self, trial: &mut Trial<'_>, placed: Vec<NodeId>) -> Option<Vec<NodeId>> {
+        let steps = placed.len() * self.victims.len();
+        if self.rights.means.waits || placed.len() < 2 || self.victims.len() < 2 || steps > MAX_TRIMMED {
+            return Some(placed);
+        }
+        self.work += STEP_WORK * steps;
+        trial.unplace();
+        self.visited.clear();
+        let gone = self.victims.iter().flat_map(|victims| &victims.pods);
+        let freed = gone.filter_map(|id| self.jobs.members[id].stage.node());
+        let mut nodes: BTreeSet<NodeId> = freed.chain(placed.iter().copied()).collect();
+        nodes.retain(|node| self.visit(trial, *node));
+        let mut request = self.jobs.request(self.unit);
+        request.within = Some(nodes.into_iter().collect());
+        if trial.fits(&request) {
+            self.reprieve(trial, &request, 0);
+            return trial.place(&request).ok()?.into_iter().collect();
+        }
+        // The scores put the pods into each other's way.
+        let mut pods = self.unit.pods.iter().zip(&placed);
+        pods.all(|(pod, node)| trial.place(&pinned(pod, *node)).is_ok()).then_some(placed)
     }
 
     /// Places a pod on the last node that takes it, and drops the nodes after that one.

@@ -115,6 +115,8 @@ impl Player<'_> {
             }
             victims.push(index);
         }
+        // Controllers create pods in the order of their indexes.
+        victims.sort_unstable();
         self.replace(&victims)
     }
 

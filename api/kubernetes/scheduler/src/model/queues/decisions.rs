@@ -43,6 +43,7 @@ impl Model {
             let cause = match eviction.ground {
                 Ground::Priority => EvictionCause::QueuePriority,
                 Ground::Backfill => EvictionCause::Backfill,
+                Ground::Consolidation => EvictionCause::Consolidation,
                 _ => EvictionCause::Reclaim,
             };
             let claimant = self.queues.core.pending(eviction.claimant).next().unwrap_or(eviction.claimant);

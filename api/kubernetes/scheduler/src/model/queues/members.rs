@@ -253,7 +253,14 @@ impl Model {
         }
         template.claims.clear();
         template.uid = None;
-        if !self.cluster.is_counted(&pod.class) {
+        // These only score nodes.
+        template.images.clear();
+        template.spread.retain(|constraint| constraint.hard);
+        template.preferred_affinity.clear();
+        template.preferred_anti_affinity.clear();
+        if !self.cluster.filters_by_pod_labels(&pod.class) {
+            template.labels.clear();
+        } else if !self.cluster.is_counted(&pod.class) {
             template.labels.retain(|(key, _)| !IDENTITY_LABELS.iter().any(|ending| key.ends_with(ending)));
         }
         template.hash(&mut hasher);

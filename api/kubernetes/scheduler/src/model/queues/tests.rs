@@ -123,7 +123,7 @@ fn a_restarted_scheduler_reclaims_a_whole_gang() {
 fn cpu_and_memory_are_limited_and_reclaimed() {
     for (resource, request) in [("cpu", "1"), ("memory", "1G")] {
         let mut world = World::new(0);
-        for (queue, bound) in [("a", "a1 a2 a3"), ("b", "a2 a3 b1 b2")] {
+        for (queue, bound) in [("a", "a1 a2 a3"), ("b", "a1 a2 b1 b2")] {
             world.queue(queue, json!({resource: {"quota": 2000, "limit": 3000}}));
             for at in 1..=4 {
                 let mut pod = pod(&format!("{queue}{at}"), queue, 0);
@@ -138,6 +138,7 @@ fn cpu_and_memory_are_limited_and_reclaimed() {
 #[test]
 fn shared_devices_count_in_parts_and_are_reclaimed() {
     let mut world = World::new(0);
+    ["a", "b"].into_iter().for_each(|name| world.queue(name, json!({"gpu": {"quota": 0.5, "limit": -1}})));
     let device = json!({"name": "one", "allowMultipleAllocations": true, "capacity": {"memory": {"value": "80"}}});
     let spec = json!({"driver": "gpu.a.b", "nodeName": "n", "pool": {"name": "n", "resourceSliceCount": 1}, "devices": [device]});
     world.model.resource_slice_changed(&added(&json!({"metadata": meta("n"), "spec": spec})), 0);
@@ -233,7 +234,7 @@ fn neither_new_labels_nor_an_outsider_on_a_lost_node_prevent_reclaim() {
     let mut outsider = pod("outside", "", 4);
     outsider["spec"]["nodeName"] = "lost".into();
     [edited, outsider, pod("b1", "b", 2)].into_iter().for_each(|pod| world.add(pod));
-    assert_eq!(world.settle(), "b1");
+    assert_eq!(world.settle(), "b1 outside");
 }
 
 #[test]

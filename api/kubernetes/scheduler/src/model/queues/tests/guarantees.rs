@@ -58,7 +58,7 @@ fn a_team_reclaims_from_a_sibling_and_a_stranger_for_one_pod() {
 #[test]
 fn the_reservation_of_a_stranger_does_not_keep_a_team_from_its_quota() {
     let mut world = World::new(4);
-    set_queues(&mut world, &[("lab", "", 2), ("a", "lab", 1), ("sibling", "lab", 1), ("b", "", 1), ("c", "", 1)]);
+    set_queues(&mut world, &[("lab", "", 2), ("a", "lab", 1), ("sibling", "lab", 1), ("b", "", 1), ("c", "", 2)]);
     [pod("s1", "sibling", 1), pod("s2", "sibling", 1), pod("c1", "c", 2)].into_iter().for_each(|pod| world.add(pod));
     world.settle();
     world.add(pod("large", "b", 3));

@@ -25,9 +25,16 @@ const MAX_PROFILES: usize = 9;
 /// `kelson replay`.
 #[derive(Args)]
 pub struct ReplayOptions {
-    /// CSV files of nodes and jobs, or the output of `kubectl get -o yaml` [default: the cluster of the kubeconfig].
+    /// CSV files of nodes and jobs, or the output of `sacct` or `kubectl get -o yaml` [default: the cluster of the
+    /// kubeconfig].
     #[arg(value_name = "FILE", conflicts_with_all = ["kubeconfig", "context"])]
     files: Vec<PathBuf>,
+    /// Read a file of jobs with other columns, as in arrival=submitted,duration=runtime:min,cpu:=4.
+    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files")]
+    job_columns: Option<String>,
+    /// Read a file of nodes with other columns, as in node=host,gpus=cards,cpu:=96,memory=ram:GiB.
+    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files")]
+    node_columns: Option<String>,
     #[command(flatten)]
     client: ClientOptions,
     /// KubeSchedulerConfiguration files; or default, most-allocated, packing and queues, also joined by +; or current,
@@ -70,6 +77,8 @@ pub async fn run(options: ReplayOptions) -> Result<()> {
     let draw = options.plot.as_deref().map(kelson_benches::replay::drawing).transpose()?;
 
     let mut reader = WorkloadReader::default();
+    options.job_columns.iter().try_for_each(|mapping| reader.map_job_columns(mapping)).map_err(Error::msg)?;
+    options.node_columns.iter().try_for_each(|mapping| reader.map_node_columns(mapping)).map_err(Error::msg)?;
     let mut current = None;
     if options.files.is_empty() {
         let (client, _) = options.client.connect("kelson-replay").context("without files, a cluster is replayed")?;

@@ -11,9 +11,12 @@ use serde_json::{Value, json};
 
 use crate::devices::cel::Cel;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView};
-use crate::replay::job::{Amounts, Job, PodSource};
+use crate::kinds;
+use crate::pod_groups::view::{GroupKey, PodGroupView};
+use crate::queues::view::JobView;
+use crate::replay::dates::rfc3339;
+use crate::replay::job::{Amounts, ClusterPod, Job, PodSource};
 use crate::replay::objects::{CLAIM_TEMPLATES, Objects, view};
-use crate::replay::table::date_millis;
 use crate::replay::trace::WHOLE;
 use crate::view::PodView;
 
@@ -27,9 +30,41 @@ pub(super) struct ClusterPods {
 /// For each DeviceClass of GPUs, its first device and the number of its devices in that slice.
 type GpuClasses<'a> = FxHashMap<Arc<str>, (&'a Device, usize)>;
 
+/// The queues that PodGroups and Jobs name for their pods.
+#[derive(Default)]
+struct QueueNames {
+    of_groups: FxHashMap<GroupKey, Arc<str>>,
+    /// By uid.
+    of_jobs: FxHashMap<Arc<str>, Arc<str>>,
+}
+
+impl QueueNames {
+    fn new(objects: &Objects) -> Result<QueueNames, String> {
+        let mut names = QueueNames::default();
+        for group in [kinds::QUEUED_GROUPS, kinds::POD_GROUPS, Gvr::POD_GROUPS].iter().flat_map(|gvr| objects.of(gvr)) {
+            let group: Arc<PodGroupView> = view(group)?;
+            names.of_groups.extend(group.terms.queue.clone().map(|queue| (group.key.clone(), queue)));
+        }
+        for job in objects.of(&Gvr::JOBS) {
+            let job: Arc<JobView> = view(job)?;
+            names.of_jobs.extend(job.terms.queue.clone().map(|queue| (job.meta().uid.clone(), queue)));
+        }
+        Ok(names)
+    }
+
+    /// The order is that of the scheduler.
+    fn of(&self, pod: &Pod, seen: &PodView) -> String {
+        let of_group = seen.group.as_ref().and_then(|group| self.of_groups.get(&group.key));
+        let of_job = || self.of_jobs.get(pod.metadata().labels().get("batch.kubernetes.io/controller-uid")?);
+        let own = || seen.terms.as_ref()?.queue.as_ref();
+        of_group.or_else(of_job).or_else(own).map_or_else(String::new, |queue| queue.to_string())
+    }
+}
+
 pub(super) fn read(objects: &Objects, slices: &[Arc<ResourceSliceView>]) -> Result<ClusterPods, String> {
     let classes = gpu_classes(objects, slices)?;
-    let created = |pod: &Pod| pod.metadata().creation_timestamp().and_then(date_millis);
+    let queues = QueueNames::new(objects)?;
+    let created = |pod: &Pod| pod.metadata().creation_timestamp().and_then(rfc3339);
     let first = objects.of(&Gvr::PODS).map(Pod::of).filter_map(created).min().unwrap_or(0);
     let mut uids = FxHashSet::default();
     let mut counted_claims = FxHashSet::default();
@@ -66,15 +101,17 @@ pub(super) fn read(objects: &Objects, slices: &[Arc<ResourceSliceView>]) -> Resu
 
         let arrival = created(original).unwrap_or(first);
         let duration = seen.ended.then(|| running_time(original).unwrap_or(0));
-        pods.jobs.push(Job { arrival, duration, pods: 1, requests, source: PodSource::Cluster(pod, claims) });
+        let source =
+            PodSource::Cluster(Box::new(ClusterPod { object: pod, claims, queue: queues.of(original, &seen) }));
+        pods.jobs.push(Job { arrival, duration, pods: 1, requests, source });
     }
     Ok(pods)
 }
 
 fn running_time(pod: &Pod) -> Option<u64> {
     let containers = pod.status().container_statuses().iter();
-    let ended = containers.filter_map(|one| date_millis(one.state().terminated().finished_at()?)).max()?;
-    ended.checked_sub(date_millis(pod.status().start_time()?)?)
+    let ended = containers.filter_map(|one| rfc3339(one.state().terminated().finished_at()?)).max()?;
+    ended.checked_sub(rfc3339(pod.status().start_time()?)?)
 }
 
 /// Returns the name and an unallocated copy of a pod's claim. Pods that have ended have only the template left.

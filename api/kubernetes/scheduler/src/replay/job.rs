@@ -34,8 +34,16 @@ impl Amounts {
 #[derive(Debug)]
 pub(super) enum PodSource {
     Trace(Arc<TracePod>),
-    /// A pod of a cluster with its claims, as before it was scheduled.
-    Cluster(Pod, Vec<Value>),
+    Cluster(Box<ClusterPod>),
+}
+
+/// A pod of a cluster with its claims, as before it was scheduled.
+#[derive(Debug)]
+pub(super) struct ClusterPod {
+    pub object: Pod,
+    pub claims: Vec<Value>,
+    /// The queue that its PodGroup, its Job or its own labels name. Empty if none does.
+    pub queue: String,
 }
 
 /// Times are in milliseconds.
@@ -61,14 +69,14 @@ impl Job {
     pub fn queue(&self) -> &str {
         match &self.source {
             PodSource::Trace(pod) => &pod.queue,
-            PodSource::Cluster(pod, _) => pod.metadata().labels().get(super::manifests::QUEUE_LABEL).unwrap_or(""),
+            PodSource::Cluster(pod) => &pod.queue,
         }
     }
 }
 
 impl From<TraceJob> for Job {
     fn from(job: TraceJob) -> Job {
-        let TraceJob { arrival, duration, pods, pod } = job;
+        let TraceJob { arrival, duration, pods, pod, .. } = job;
         let requests =
             Amounts { gpu: (pod.gpus * pod.share).into(), cpu: pod.milli_cpu.into(), memory: pod.memory.into() };
         Job { arrival, duration, pods, requests, source: PodSource::Trace(pod) }

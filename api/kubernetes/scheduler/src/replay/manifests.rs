@@ -9,7 +9,7 @@ pub(super) const INSTANCE_TYPE: &str = "node.kubernetes.io/instance-type";
 pub(super) const REGION: &str = "topology.kubernetes.io/region";
 pub(super) const GPU_RESOURCE: &str = "nvidia.com/gpu";
 const MODEL_LABEL: &str = "nvidia.com/gpu.product";
-pub(super) const QUEUE_LABEL: &str = "kai.scheduler/queue";
+const QUEUE_LABEL: &str = "kai.scheduler/queue";
 /// Name of the driver and of the class of shared GPUs.
 const DRIVER: &str = "gpu.replay.example";
 const NAMESPACE: &str = "replay";

@@ -6,20 +6,27 @@
 //! - Work is conserved: allocated time is that of the jobs plus what preemptions have lost.
 //! - Each run ends, and sends nothing to a cluster.
 
+mod backlog;
 mod cluster_pods;
+mod dates;
+#[cfg(test)]
+mod format_tests;
 mod job;
 mod manifests;
+mod mapping;
 mod method;
 mod objects;
 mod profiles;
 mod report;
 mod run;
+mod sacct;
 #[cfg(test)]
 mod settle;
 mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
+mod time_columns;
 mod trace;
 mod virtual_api;
 mod workload;

@@ -62,6 +62,8 @@ pub struct RunReport {
     pub all: JobFigures,
     pub by_size: BTreeMap<String, JobFigures>,
     pub by_queue: BTreeMap<String, JobFigures>,
+    /// Pods that the scheduler has evicted.
+    pub evictions: u64,
     /// Work before preemptions.
     pub lost_gpu_hours: Option<f64>,
     /// Time in which nodes had a pod of a job.
@@ -184,6 +186,7 @@ impl RunReport {
             all: JobFigures::of(&Vec::from_iter(&run.records), is_timed),
             by_size: grouped(run, is_timed, size_of),
             by_queue: grouped(run, is_timed, Job::queue),
+            evictions: run.evictions,
             lost_gpu_hours: has_length.then(|| lost.sum::<f64>() / WHOLE as f64 / HOUR),
             node_hours: has_length.then(|| integral(&|at| at.nodes as f64) / HOUR),
             cost: (has_length && has_prices).then(|| integral(&|at| at.price as f64 / 1e6) / HOUR),

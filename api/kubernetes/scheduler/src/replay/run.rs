@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kelson_sched::PodId;
 use kelson_wire::kube::{Delta, Keyed};
 use rustc_hash::FxHashMap;
 
 use crate::binding::PodBinding;
 use crate::model::Model;
 use crate::pod_groups::view::PodGroupView;
+use crate::replay::backlog::Backlog;
 use crate::replay::job::{Amounts, Job, PodSource};
 use crate::replay::manifests;
 use crate::replay::objects::view;
@@ -77,6 +79,12 @@ pub(super) struct Run<'a> {
     /// One for each job.
     pub records: Vec<JobRecord>,
     pub samples: Vec<Sample>,
+    /// Pods that the scheduler has evicted.
+    pub evictions: u64,
+    /// Attempts to place a job outside of queues.
+    #[cfg(test)]
+    pub attempts: usize,
+    pub backlog: Backlog,
     api: VirtualApi,
     settings: &'a Settings,
     /// Time, event and index of the job.
@@ -99,8 +107,12 @@ impl<'a> Run<'a> {
         Ok(Run {
             workload,
             records: jobs.iter().map(|_| JobRecord::default()).collect(),
+            backlog: Backlog::new(&jobs, workload.capacity),
             jobs,
             samples: vec![current],
+            evictions: 0,
+            #[cfg(test)]
+            attempts: 0,
             api: VirtualApi::new(model),
             settings,
             events: BTreeSet::new(),
@@ -171,12 +183,11 @@ impl<'a> Run<'a> {
 
     /// Runs the scheduler until it has nothing to do at this time. Returns whether it has preempted a job.
     fn schedule(&mut self) -> Result<bool, String> {
-        let now = self.api.now;
         let limit = self.settings.config.batch.max(1);
         let mut has_preempted = false;
         let mut idle_batches = 0;
         while self.api.has_ready_pods() && idle_batches < MAX_IDLE_BATCHES + self.job_of_pod.len() / limit {
-            let bindings = self.api.model.schedule(limit, now).bindings;
+            let bindings = self.schedule_batch(limit);
             idle_batches = if bindings.is_empty() { idle_batches + 1 } else { 0 };
             while let Some(report) = self.api.model.next_report() {
                 if let Some(at) = self.job_of_pod.get(&report.view.meta().uid).filter(|_| report.has_condition()) {
@@ -190,11 +201,29 @@ impl<'a> Run<'a> {
                     // The pod is a daemon, or has gone with its gang.
                     None => self.evict_daemon(&eviction.victim.meta().uid),
                 }
+                self.evictions += 1;
                 has_preempted = true;
                 idle_batches = 0;
             }
         }
         Ok(has_preempted)
+    }
+
+    fn schedule_batch(&mut self, limit: usize) -> Vec<PodBinding> {
+        let model = &mut self.api.model;
+        // Once nothing more can happen, all jobs are tried, so that each has its current message.
+        let is_over = self.events.is_empty() && self.current.time < self.api.now;
+        model.queue.release_followers(limit, &|shape| if is_over { usize::MAX } else { self.backlog.room(shape) });
+        let tried: Vec<PodId> = model.queue.active().take(limit).collect();
+        #[cfg(test)]
+        {
+            self.attempts += tried.len();
+        }
+        let bindings = model.schedule(limit, self.api.now).bindings;
+        for entry in tried {
+            self.backlog.after_attempt(model, entry, &|uid| self.job_of_pod.get(uid).copied());
+        }
+        bindings
     }
 
     fn evict_daemon(&mut self, uid: &str) {
@@ -208,7 +237,7 @@ impl<'a> Run<'a> {
         let job = self.jobs[at];
         let record = &mut self.records[at];
         match &job.source {
-            PodSource::Cluster(pod, claims) => record.pods.push(self.api.create_pod(pod.clone(), claims.clone())?),
+            PodSource::Cluster(pod) => record.pods.push(self.api.create_pod(pod.object.clone(), pod.claims.clone())?),
             PodSource::Trace(wanted) => {
                 let name = format!("job-{at}");
                 let group = (job.pods > 1).then_some(name.as_str());
@@ -266,6 +295,7 @@ impl<'a> Run<'a> {
             self.current.price += self.workload.nodes.get(node).copied().flatten().unwrap_or(0) * by as i128;
         }
         self.current.allocated.add(job.requests, by as i128);
+        self.backlog.count_pod(job, by as i128);
         self.current.time = self.api.now;
     }
 

@@ -13,7 +13,7 @@ type Line = (&'static str, fn(&RunReport) -> Option<f64>, fn(f64) -> String);
 /// Finds the figures of a size or queue.
 type Lookup = for<'a> fn(&'a RunReport, &str) -> Option<&'a JobFigures>;
 
-/// A row whose figures are all missing or 0 is left out, unless it counts jobs.
+/// A row whose figures are all missing or 0 is left out, unless it counts jobs or what preemptions cost.
 const LINES: &[Line] = &[
     ("GPUs asked for", |run| run.load, percent),
     ("GPUs allocated, mean", |run| Some(run.mean_allocated?.gpu), percent),
@@ -27,6 +27,7 @@ const LINES: &[Line] = &[
     ("jobs started", |run| Some(run.all.started as f64), count),
     ("jobs never started", |run| Some((run.all.jobs - run.all.started) as f64), count),
     ("preemptions of jobs", |run| Some(run.all.preemptions as f64), count),
+    ("evictions of pods", |run| Some(run.evictions as f64), count),
     ("preempted, not started again", |run| Some(run.all.displaced as f64), count),
     ("GPU hours lost to preemption", |run| run.lost_gpu_hours, count),
     ("node hours in use", |run| run.node_hours, count),
@@ -92,7 +93,8 @@ impl Report {
     pub fn tables(&self) -> Vec<TextTable> {
         let mut totals = vec![self.header("TOTALS")];
         for (name, figure, write) in LINES {
-            if name.contains("jobs") || self.runs().filter_map(figure).any(|value| value != 0.0) {
+            let shows_zero = ["jobs", "evictions", "lost"].iter().any(|word| name.contains(word));
+            if self.runs().filter_map(figure).any(|value| shows_zero || value != 0.0) {
                 totals.push(self.row(name, &|profile| profile.mean(figure).map(write)));
             }
         }

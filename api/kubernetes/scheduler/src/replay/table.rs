@@ -1,31 +1,56 @@
 //! The CSV files of a trace, as people and spreadsheets save them. Each error names the line.
 
-use kelson_common::duration::GoDuration;
 use kelson_common::text::closest;
-use kelson_wire::kube::{quantity, timestamp};
+use kelson_wire::kube::quantity;
+
+use crate::replay::dates::{self, DateOrder};
+use crate::replay::mapping::{Mapping, Source, Unit, normalized};
 
 /// Lines in which the header is looked for. Those above it are a title.
-const MAX_TITLE_LINES: usize = 20;
+pub(super) const MAX_TITLE_LINES: usize = 20;
 const MAX_COLUMNS: usize = 256;
-/// Longest time in seconds: 300 years, so that seconds since 1970 fit.
-const MAX_SECONDS: f64 = 1e10;
 /// Characters of a value that an error repeats.
 const MAX_QUOTED: usize = 60;
+/// The remedy for a file with other columns.
+pub(super) const MAP: &str = "map the columns with --job-columns or --node-columns";
+const MOMENT: &str = "a time such as 90 (seconds), 1h30m or 1:30:00, or a date such as 2026-01-31 08:00:00; a mapping \
+                      of columns can add a unit such as ms";
+/// What other programs write for a missing value.
+const MISSING: [&str; 8] = ["nan", "nat", "none", "null", "n/a", "na", "unknown", "-"];
 
 /// A table whose columns are found by name.
 pub(super) struct Table<'a> {
     /// The text from the header on.
     text: &'a str,
-    header_line: usize,
+    pub header_line: usize,
     separator: char,
     columns: Vec<String>,
+    /// What rows can be asked for.
+    fields: Vec<Field>,
+    /// Applies to the columns without a unit.
+    pub date_order: Option<DateOrder>,
+}
+
+struct Field {
+    source: Source,
+    /// Position of the column.
+    at: Option<usize>,
+    /// Whether [`MISSING`] applies.
+    is_foreign: bool,
 }
 
 /// One row of a [`Table`].
 pub(super) struct Row<'a> {
     table: &'a Table<'a>,
     line: usize,
-    record: &'a csv::StringRecord,
+    record: csv::StringRecord,
+}
+
+/// A date as the time since 1970, or a time since the start of a trace.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moment {
+    pub millis: u64,
+    pub is_date: bool,
 }
 
 fn unquoted(field: &str) -> &str {
@@ -44,10 +69,18 @@ impl<'a> Table<'a> {
         let mut offset = 0;
         for (at, line) in text.split_inclusive('\n').take(MAX_TITLE_LINES).enumerate() {
             for separator in [',', ';', '\t', '|'] {
-                let name = |field| unquoted(field).to_lowercase().replace([' ', '-'], "_");
+                let name = |field| normalized(unquoted(field));
                 let columns: Vec<String> = line.split(separator).take(MAX_COLUMNS).map(name).collect();
                 if columns.len() > 1 && columns.iter().any(|column| keys.contains(&column.as_str())) {
-                    return Some(Table { text: &text[offset..], header_line: at + 1, separator, columns });
+                    let text = &text[offset..];
+                    return Some(Table {
+                        text,
+                        header_line: at + 1,
+                        separator,
+                        columns,
+                        fields: Vec::new(),
+                        date_order: None,
+                    });
                 }
             }
             offset += line.len();
@@ -59,11 +92,68 @@ impl<'a> Table<'a> {
         self.columns.iter().any(|have| have == column)
     }
 
-    /// Checks the header. Returns the columns that are unknown, and resemble no missing one.
-    pub fn check_columns(&self, required: &[&str], optional: &[&str]) -> Result<Vec<&str>, String> {
+    /// Lets rows be asked for these columns, as far as the table has them and no mapping has taken the names.
+    pub fn select(&mut self, names: &[&'static str], is_foreign: bool) {
+        for &name in names {
+            let Some(at) = self.position(name) else { continue };
+            match self.fields.iter_mut().find(|field| field.source.name == name) {
+                // The mapping has given only a default.
+                Some(field) => field.at = field.at.or(Some(at)),
+                None => {
+                    let source = Source { name, column: name.into(), ..Source::default() };
+                    self.fields.push(Field { source, at: Some(at), is_foreign });
+                }
+            }
+        }
+    }
+
+    /// Lets rows be asked for the names of a mapping.
+    pub fn map(&mut self, mapping: &Mapping) -> Result<(), String> {
+        let place = format!("line {}, {}", self.header_line, mapping.subject.flag());
+        for column in mapping.columns() {
+            match self.columns.iter().filter(|have| *have == column).count() {
+                0 => return Err(format!("{place}: no column {column:?}; there are {}", self.columns.join(", "))),
+                1 => {}
+                _ => return Err(format!("{place}: the column {column:?} is there twice")),
+            }
+        }
+        for source in &mapping.sources {
+            self.fields.push(Field { source: source.clone(), at: self.position(&source.column), is_foreign: true });
+        }
+        Ok(())
+    }
+
+    fn position(&self, column: &str) -> Option<usize> {
+        self.columns.iter().position(|have| !have.is_empty() && have == column)
+    }
+
+    fn field(&self, name: &str) -> Option<&Field> {
+        self.fields.iter().find(|field| field.source.name == name)
+    }
+
+    pub fn has_field(&self, name: &str) -> bool {
+        self.field(name).is_some()
+    }
+
+    pub fn unit(&self, name: &str) -> Option<Unit> {
+        self.field(name)?.source.unit
+    }
+
+    /// Returns the name that a field has in the file.
+    pub fn column_of<'b>(&'b self, name: &'b str) -> &'b str {
+        self.field(name).and_then(|field| field.at).map_or(name, |at| &self.columns[at])
+    }
+
+    /// Returns the columns that are not read.
+    pub fn unused(&self) -> Vec<&str> {
+        let is_unused = |at: &usize| !self.columns[*at].is_empty() && self.fields.iter().all(|one| one.at != Some(*at));
+        (0..self.columns.len()).filter(is_unused).map(|at| self.columns[at].as_str()).collect()
+    }
+
+    /// Fails if a column is missing, is there twice, or resembles a missing one.
+    pub fn check_columns(&self, required: &[&str], optional: &[&str]) -> Result<(), String> {
         let line = self.header_line;
         let known = || required.iter().chain(optional).copied();
-        let mut unknown = Vec::new();
         for (at, column) in self.columns.iter().enumerate().filter(|(_, column)| !column.is_empty()) {
             if self.columns[..at].contains(column) {
                 return Err(format!("line {line}: the column {column:?} is there twice"));
@@ -74,40 +164,43 @@ impl<'a> Table<'a> {
             let missing = || known().filter(|name| *name != "name" && !self.has(name));
             let extended = missing().find(|name| resembles(column, name));
             if let Some(meant) = extended.or_else(|| closest(column, missing())) {
-                return Err(format!("line {line}: unknown column {column:?}; rename it to {meant}, or remove it"));
+                return Err(format!(
+                    "line {line}: unknown column {column:?}; rename it to {meant}, remove it, or {MAP}"
+                ));
             }
-            unknown.push(column.as_str());
         }
         match required.iter().find(|name| !self.has(name)) {
-            Some(name) => Err(format!("line {line}: the column {name} is missing")),
-            None => Ok(unknown),
+            Some(name) => Err(format!("line {line}: the column {name} is missing; add it, or {MAP}")),
+            None => Ok(()),
         }
     }
 
-    /// Calls `read` with each row that is neither empty nor a comment.
-    pub fn each_row(&self, read: &mut dyn FnMut(&Row<'_>) -> Result<(), String>) -> Result<(), String> {
+    /// Returns the rows that are neither empty nor a comment.
+    pub fn rows(&self) -> impl Iterator<Item = Result<Row<'_>, String>> {
         let mut builder = csv::ReaderBuilder::new();
-        let mut reader = builder.delimiter(self.separator as u8).flexible(true).from_reader(self.text.as_bytes());
+        let reader = builder.delimiter(self.separator as u8).flexible(true).from_reader(self.text.as_bytes());
+        reader.into_records().filter_map(|record| {
+            record.map_err(|error| error.to_string()).and_then(|record| self.row(record)).transpose()
+        })
+    }
+
+    fn row(&self, record: csv::StringRecord) -> Result<Option<Row<'_>>, String> {
         let width = self.columns.iter().rposition(|column| !column.is_empty()).map_or(0, |last| last + 1);
-        let mut record = csv::StringRecord::new();
-        while reader.read_record(&mut record).map_err(|error| error.to_string())? {
-            // The position of a record is before the empty lines above it.
-            let (offset, line) = record.position().map_or((0, 1), |at| (at.byte() as usize, at.line() as usize));
-            let empty_lines = self.text.bytes().skip(offset).take_while(|byte| *byte == b'\n').count();
-            let line = self.header_line + line + empty_lines - 1;
-            if record.as_slice().contains('\n') {
-                return Err(format!("line {line}: a quote is not closed in this line"));
-            }
-            let is_comment = record.len() < width && record.as_slice().starts_with('#');
-            if is_comment || record.as_slice().trim().is_empty() {
-                continue;
-            }
-            if record.len() < width || record.iter().skip(width).any(|field| !field.trim().is_empty()) {
-                return Err(format!("line {line}: {} fields, but the header has {width}", record.len()));
-            }
-            read(&Row { table: self, line, record: &record })?;
+        // The position of a record is before the empty lines above it.
+        let (offset, line) = record.position().map_or((0, 1), |at| (at.byte() as usize, at.line() as usize));
+        let empty_lines = self.text.as_bytes().iter().skip(offset).take_while(|byte| **byte == b'\n').count();
+        let line = self.header_line + line + empty_lines - 1;
+        if record.as_slice().contains('\n') {
+            return Err(format!("line {line}: a quote is not closed in this line"));
         }
-        Ok(())
+        let is_comment = record.len() < width && record.as_slice().starts_with('#');
+        if is_comment || record.as_slice().trim().is_empty() {
+            return Ok(None);
+        }
+        if record.len() < width || record.iter().skip(width).any(|field| !field.trim().is_empty()) {
+            return Err(format!("line {line}: {} fields, but the header has {width}", record.len()));
+        }
+        Ok(Some(Row { table: self, line, record }))
     }
 }
 
@@ -115,19 +208,26 @@ impl Row<'_> {
     /// Returns an error about one value. `why` continues the sentence.
     pub fn error(&self, column: &str, why: &str) -> String {
         let value: String = self.text(column).chars().take(MAX_QUOTED).collect();
-        format!("line {}, column {column}: {value:?} {why}", self.line)
+        format!("line {}, column {}: {value:?} {why}", self.line, self.table.column_of(column))
+    }
+
+    pub fn has_field(&self, column: &str) -> bool {
+        self.table.has_field(column)
     }
 
     /// Empty if the table lacks the column.
     pub fn text(&self, column: &str) -> &str {
-        let at = self.table.columns.iter().position(|have| have == column);
-        at.and_then(|at| self.record.get(at)).map_or("", unquoted)
+        let Some(field) = self.table.field(column) else { return "" };
+        let text = field.at.and_then(|at| self.record.get(at)).map_or("", unquoted);
+        let is_missing = field.is_foreign && MISSING.iter().any(|word| word.eq_ignore_ascii_case(text));
+        if text.is_empty() || is_missing { &field.source.default } else { text }
     }
 
     /// Fails if one of the columns has no value.
     pub fn require(&self, columns: &[&str]) -> Result<(), String> {
         let empty = columns.iter().find(|column| self.text(column).is_empty());
-        empty.map_or(Ok(()), |column| Err(format!("line {}, column {column}: the value is missing", self.line)))
+        let column = empty.map(|column| self.table.column_of(column));
+        column.map_or(Ok(()), |column| Err(format!("line {}, column {column}: the value is missing", self.line)))
     }
 
     /// Parses a value with a decimal point or comma. `None` for an empty field.
@@ -147,14 +247,29 @@ impl Row<'_> {
         parse(&text.replace(',', ".")).map(Some).ok_or_else(|| self.error(column, &format!("is not {wanted}")))
     }
 
+    /// The factor of the column's unit.
+    fn factor(&self, column: &str) -> Option<f64> {
+        match self.table.unit(column)? {
+            Unit::Factor(factor) => Some(factor),
+            Unit::Serial | Unit::Dates(_) => None,
+        }
+    }
+
+    /// Parses a number, and applies the column's unit.
+    fn scaled(&self, column: &str, text: &str) -> Option<f64> {
+        let number: f64 = text.parse().ok()?;
+        // Rounding keeps 700 % from becoming a little more than 7.
+        Some(self.factor(column).map_or(number, |factor| (number * factor * 1e6).round() / 1e6))
+    }
+
     pub fn number(&self, column: &str, most: f64) -> Result<Option<f64>, String> {
-        let parse = |text: &str| text.parse().ok().filter(|number| (0.0..=most).contains(number));
+        let parse = |text: &str| self.scaled(column, text).filter(|number| (0.0..=most).contains(number));
         self.parse(column, &format!("a number from 0 to {most}"), parse)
     }
 
     pub fn whole(&self, column: &str, least: i64, most: i64) -> Result<Option<i64>, String> {
         let parse = |text: &str| {
-            let number = text.parse::<f64>().ok().filter(|number| number.fract() == 0.0)? as i64;
+            let number = self.scaled(column, text).filter(|number| number.fract() == 0.0)? as i64;
             (least..=most).contains(&number).then_some(number)
         };
         self.parse(column, &format!("a whole number from {least} to {most}"), parse)
@@ -162,6 +277,9 @@ impl Row<'_> {
 
     /// Returns thousandths of a CPU.
     pub fn cpu(&self, column: &str) -> Result<Option<i64>, String> {
+        if self.factor(column).is_some() {
+            return Ok(self.number(column, 1e6)?.map(|cpus| (cpus * 1000.0).round() as i64));
+        }
         let parse = |text: &str| quantity::millis(text).filter(|millis| (0..=1 << 30).contains(millis));
         self.parse(column, "a number of CPUs, such as 4 or 500m", parse)
     }
@@ -169,22 +287,41 @@ impl Row<'_> {
     /// Returns bytes. A number without a unit is refused: exports have bytes, kilobytes or megabytes.
     pub fn memory(&self, column: &str) -> Result<Option<i64>, String> {
         let parse = |text: &str| {
+            if let Some(bytes) = self.factor(column).and_then(|_| self.scaled(column, text)) {
+                return (0.0..1e15).contains(&bytes).then_some(bytes as i64);
+            }
             let bytes = quantity::units(text.replace(' ', "").trim_end_matches('B'))?;
             let has_unit = text.ends_with(char::is_alphabetic);
             (bytes == 0 || has_unit && (1_000_000..1 << 50).contains(&bytes)).then_some(bytes)
         };
-        self.parse(column, "an amount of memory with a unit, such as 16Gi", parse)
+        self.parse(column, "an amount of memory with a unit, such as 16Gi; a mapping of columns can add one", parse)
     }
 
     /// Returns milliseconds.
     pub fn duration(&self, column: &str) -> Result<Option<u64>, String> {
-        self.parse(column, "a time such as 90 (seconds), 1h30m or 1:30:00", millis)
+        self.parse(column, "a time such as 90 (seconds), 1h30m or 1:30:00", |text| self.length(column, text))
     }
 
-    /// Returns milliseconds since 1970 if the value is a date with a time. Without a zone it is in UTC.
-    pub fn date(&self, column: &str) -> Option<u64> {
-        let text = self.text(column).replace(' ', "T");
-        ["", "Z", ":00Z"].iter().find_map(|rest| date_millis(&format!("{text}{rest}")))
+    fn length(&self, column: &str, text: &str) -> Option<u64> {
+        self.scaled(column, text).map_or_else(|| dates::length(text), dates::from_seconds)
+    }
+
+    pub fn moment(&self, column: &str) -> Result<Option<Moment>, String> {
+        let date = |millis| Moment { millis, is_date: true };
+        let written = self.text(column);
+        match self.table.unit(column) {
+            Some(Unit::Serial) => {
+                self.parse(column, "the date of a spreadsheet", |text| dates::from_serial(text.parse().ok()?).map(date))
+            }
+            Some(Unit::Dates(order)) => {
+                let wanted = format!("a date in the order {}", order.name());
+                self.parse(column, &wanted, |_| dates::date(written, Some(order)).map(date))
+            }
+            _ => self.parse(column, MOMENT, |text| match self.length(column, text) {
+                Some(millis) => Some(Moment { millis, is_date: false }),
+                None => dates::date(written, self.table.date_order).map(date),
+            }),
+        }
     }
 
     pub fn flag(&self, column: &str) -> Result<Option<bool>, String> {
@@ -194,25 +331,4 @@ impl Row<'_> {
             _ => None,
         })
     }
-}
-
-/// Parses a time of RFC 3339 into milliseconds since 1970.
-pub(super) fn date_millis(text: &str) -> Option<u64> {
-    let since = timestamp::parse(text)?.duration_since(std::time::UNIX_EPOCH).ok()?;
-    (since.as_secs_f64() <= MAX_SECONDS).then_some(since.as_millis() as u64)
-}
-
-fn millis(text: &str) -> Option<u64> {
-    let go = |text: &str| Some(GoDuration::parse(text).ok()?.non_negative()?.as_secs_f64());
-    // Days come first: `2d12h`, or Slurm's `2-12:00:00`.
-    let (days, text) = match text.split_once(if text.contains(':') { '-' } else { 'd' }) {
-        Some((days, rest)) => (go(&format!("{days}s"))?, if rest.is_empty() { "0" } else { rest }),
-        None => (0.0, text),
-    };
-    let seconds = match text.splitn(4, ':').collect::<Vec<_>>()[..] {
-        [hours, minutes, seconds] => go(&format!("{hours}h{minutes}m{seconds}s"))?,
-        _ => text.parse::<f64>().ok().filter(|_| days == 0.0).or_else(|| go(text))?,
-    };
-    let seconds = seconds + 86_400.0 * days;
-    (0.0..=MAX_SECONDS).contains(&seconds).then(|| (seconds * 1000.0).round() as u64)
 }

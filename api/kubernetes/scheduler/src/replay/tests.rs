@@ -42,7 +42,7 @@ fn a_gang_waits_for_all_its_gpus_and_nodes_cost_while_they_are_used() {
 fn a_preempted_gang_loses_its_work_and_starts_again() {
     let run =
         replay(&[TWO_NODES, "arrival,duration,gpus,pods,priority\n0,2h,8,2,0\n1h,1h,1,1,5"], "default", TIMELINE, 1);
-    assert_eq!((run.all.started, run.all.preemptions, run.lost_gpu_hours), (2, 1, Some(16.0)));
+    assert_eq!((run.all.started, run.all.preemptions, run.evictions, run.lost_gpu_hours), (2, 1, 2, Some(16.0)));
     assert_eq!((run.seconds.unwrap() / 60.0).round(), 240.0);
 }
 
@@ -124,6 +124,61 @@ fn generated_traces_end_conserve_their_work_and_repeat() {
         }
     }
     assert!(preemptions > 0);
+}
+
+/// Jobs of few shapes that queue for one node, so that no random choice between nodes matters.
+fn backlog(jobs: usize, seed: u64) -> Workload {
+    let random = &mut StdRng::seed_from_u64(seed);
+    let mut text = String::from("arrival,duration,gpus,pods,priority\n");
+    for _ in 0..jobs {
+        let (gpus, pods) = *[(1, 1), (2, 1), (2, 2), (8, 1), (9, 1)].choose(random).unwrap();
+        let arrival = random.random_range(0..60);
+        let seconds = random.random_range(1..if seed < 2 { 40 } else { 8 });
+        let priority = u64::from(random.random_bool(0.2)) * (seed % 2);
+        writeln!(text, "{arrival},{seconds},{gpus},{pods},{priority}").unwrap();
+    }
+    workload(&["node,gpus,cpu,memory\ngpu,8,96,1Ti", &text]).unwrap()
+}
+
+/// Returns the results, the wait of each job, and the number of attempts.
+fn follow(workload: &Workload, has_cohorts: bool) -> (RunReport, Vec<u64>, usize) {
+    let settings = built_in_profile("default").unwrap();
+    let mut run = Run::new(workload, workload.jobs.iter().collect(), &settings).unwrap();
+    if !has_cohorts {
+        run.backlog = backlog::Backlog::default();
+    }
+    run.follow_timeline(1.0, &mut |_| {}).unwrap();
+    (RunReport::of(&run, TIMELINE, 1), run.records.iter().map(|job| job.waited).collect(), run.attempts)
+}
+
+#[test]
+fn jobs_that_wait_in_cohorts_start_when_they_would_alone() {
+    for seed in 0..4 {
+        let workload = backlog(60, seed);
+        let (report, waits, attempts) = follow(&workload, true);
+        let (plain_report, plain_waits, plain_attempts) = follow(&workload, false);
+        assert_eq!(waits, plain_waits, "{seed}");
+        assert!(report == plain_report, "{seed}");
+        assert!(attempts < plain_attempts, "{seed}: {attempts} {plain_attempts}");
+    }
+}
+
+#[test]
+fn the_attempts_for_a_backlog_grow_with_its_size_only() {
+    let [small, large] = [80, 320].map(|jobs| follow(&backlog(jobs, 0), true).2);
+    assert!(large < 6 * small, "{small} {large}");
+}
+
+#[test]
+fn a_queue_that_only_a_pod_group_names_is_created_and_reported() {
+    let group = json!({
+        "apiVersion": "scheduling.run.ai/v2alpha2", "kind": "PodGroup",
+        "metadata": {"name": "training"}, "spec": {"queue": "research", "minMember": 1},
+    });
+    let metadata = json!({"name": "worker", "annotations": {"pod-group-name": "training"}});
+    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata});
+    let run = replay(&[TWO_NODES, &group.to_string(), &pod.to_string()], "queues", TIMELINE, 1);
+    assert_eq!(run.by_queue["research"].started, 1, "{:?}", run.reasons);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use crate::devices::view::ResourceSliceView;
 use crate::kinds::QUEUES;
 use crate::replay::job::{Amounts, Job};
+use crate::replay::mapping::{Mapping, Subject};
 use crate::replay::objects::{Objects, view};
 use crate::replay::trace::{Trace, WHOLE};
 use crate::replay::{cluster_pods, manifests};
@@ -63,7 +64,24 @@ pub struct Workload {
 }
 
 impl WorkloadReader {
-    /// Adds a CSV file of nodes or jobs, or API objects in YAML or JSON. The content decides which it is.
+    /// Lets later files of jobs have other columns, as in `arrival=submitted,duration=runtime:min,cpu:=4`.
+    ///
+    /// # Errors
+    /// If the text has an unknown name or unit.
+    pub fn map_job_columns(&mut self, mapping: &str) -> Result<(), String> {
+        Mapping::parse(Subject::Jobs, mapping).map(|mapping| self.trace.mappings.push(mapping))
+    }
+
+    /// Like [`WorkloadReader::map_job_columns`], for files of nodes.
+    ///
+    /// # Errors
+    /// If the text has an unknown name or unit.
+    pub fn map_node_columns(&mut self, mapping: &str) -> Result<(), String> {
+        Mapping::parse(Subject::Nodes, mapping).map(|mapping| self.trace.mappings.push(mapping))
+    }
+
+    /// Adds a CSV file of nodes or jobs, the output of Slurm's `sacct`, or API objects in YAML or JSON. The content
+    /// decides which it is.
     ///
     /// # Errors
     /// Returns a message with the name of the file and the line.
@@ -79,10 +97,8 @@ impl WorkloadReader {
             return self.objects.read(&text).map_err(named);
         }
 
-        let unused = self.trace.read(&text).map_err(named)?;
-        if !unused.is_empty() {
-            self.notes.push(named(format!("columns without effect: {}", unused.join(", "))));
-        }
+        let notes = self.trace.read(&text).map_err(named)?;
+        self.notes.extend(notes.into_iter().map(named));
         Ok(())
     }
 
@@ -106,26 +122,32 @@ impl WorkloadReader {
     /// # Errors
     /// If nodes or jobs are missing, or an object is malformed.
     pub fn finish(mut self, price: &dyn Fn(&PricedNode<'_>) -> Option<f64>) -> Result<Workload, String> {
+        if let Some(unused) = self.trace.mappings.iter().find(|mapping| !mapping.is_used) {
+            let columns = unused.columns().join(", ");
+            return Err(format!("{}: no CSV file has all of the columns {columns}", unused.subject.flag()));
+        }
         let shares_gpus = self.trace.shares_gpus();
         self.add_trace_nodes(shares_gpus)?;
         let WorkloadReader { mut trace, objects, notes } = self;
         let slices: Vec<Arc<ResourceSliceView>> =
             objects.of(&Gvr::RESOURCE_SLICES).map(view).collect::<Result<_, _>>()?;
         let cluster_pods::ClusterPods { mut jobs, daemons } = cluster_pods::read(&objects, &slices)?;
+        let mut workload = Workload { objects, daemons, shares_gpus, notes, ..Workload::default() };
+        let node_gpus = workload.count_nodes(&trace, &slices, price)?;
+        if workload.nodes.is_empty() {
+            return Err("no nodes: add a CSV file of nodes, or the output of kubectl get nodes -o yaml".into());
+        }
+        workload.notes.extend(trace.divide_jobs(node_gpus)?);
 
         // The jobs of a trace follow the pods of a cluster.
         let last = start_at(&mut jobs, 0);
         let pods = jobs.len();
         jobs.extend(trace.jobs.drain(..).map(Job::from));
         start_at(&mut jobs[pods..], last);
-
-        let mut workload = Workload { objects, jobs, daemons, shares_gpus, notes, ..Workload::default() };
-        workload.count_nodes(&trace, &slices, price)?;
-        if workload.nodes.is_empty() {
-            return Err("no nodes: add a CSV file of nodes, or the output of kubectl get nodes -o yaml".into());
-        }
+        workload.jobs = jobs;
         if workload.jobs.is_empty() {
-            return Err("no jobs: add a CSV file of jobs, or the output of kubectl get pods -A -o yaml".into());
+            let remedy = "no jobs: add a CSV file of jobs, or the output of kubectl get pods -A -o yaml".to_string();
+            return Err([vec![remedy], workload.notes].concat().join("\n"));
         }
         workload.add_missing_queues()?;
         let unused: Vec<_> = workload.objects.unused.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
@@ -164,12 +186,13 @@ fn start_at(jobs: &mut [Job], start: u64) -> u64 {
 }
 
 impl Workload {
+    /// Returns the GPUs of the largest node.
     fn count_nodes(
         &mut self,
         trace: &Trace,
         slices: &[Arc<ResourceSliceView>],
         price: &dyn Fn(&PricedNode<'_>) -> Option<f64>,
-    ) -> Result<(), String> {
+    ) -> Result<i64, String> {
         let settings = PackingSettings::default();
         let mut devices: FxHashMap<&str, i128> = FxHashMap::default();
         for slice in slices.iter().map(|view| &view.slice) {
@@ -182,6 +205,7 @@ impl Workload {
         let given: FxHashMap<&str, f64> =
             trace.nodes.iter().filter_map(|node| Some((&*node.name, node.price?))).collect();
         let mut cordoned = 0;
+        let mut most_gpus = 0;
         for node in self.objects.of(&Gvr::NODES) {
             let node: Arc<NodeView> = view(node)?;
             cordoned += usize::from(node.spec.unschedulable);
@@ -189,6 +213,7 @@ impl Workload {
             let mut capacity = Amounts::of(&node.spec.allocatable);
             capacity.gpu += devices.get(&**name).unwrap_or(&0);
             self.capacity.add(capacity, 1);
+            most_gpus = most_gpus.max(capacity.gpu / i128::from(WHOLE));
             let priced = PricedNode { gpus: capacity.gpu as f64 / WHOLE as f64, labels: &node.spec.labels };
             let hourly = given.get(&**name).copied().or_else(|| price(&priced));
             self.nodes.insert(name.clone(), hourly.map(|hourly| i128::from((hourly * 1e6).round() as i64)));
@@ -202,7 +227,7 @@ impl Workload {
         if (1..self.nodes.len()).contains(&unpriced) {
             self.notes.push(format!("the cost leaves out {unpriced} nodes without a price"));
         }
-        Ok(())
+        Ok(i64::try_from(most_gpus).unwrap_or(i64::MAX))
     }
 
     /// Creates the queues that jobs name, if the input defines none.

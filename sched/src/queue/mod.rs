@@ -1,6 +1,8 @@
 //! Scheduling queue: active pods in priority order, pods in backoff after a failure, and unschedulable pods that wait
 //! for an event. Times are in milliseconds of a monotonic clock.
 
+mod cohorts;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{BitOr, BitOrAssign};
@@ -118,6 +120,8 @@ enum Part {
     },
     /// Popped, and being placed or bound.
     InFlight,
+    /// Shares the state of the leader of its cohort.
+    Following,
 }
 
 #[derive(Debug)]
@@ -128,6 +132,15 @@ struct Entry {
     attempts: u32,
     last_attempt: u64,
     rejected_by: FilterSet,
+    /// The cohort that the pod leads or follows.
+    cohort: Option<cohorts::CohortId>,
+}
+
+impl Entry {
+    fn backoff(&self, waits: QueueConfig) -> u64 {
+        let doublings = self.attempts.saturating_sub(1).min(20);
+        (waits.initial_backoff << doublings).min(waits.max_backoff)
+    }
 }
 
 /// The scheduling queue. It contains each pod at most once, so the caller's pods bound its size.
@@ -141,6 +154,7 @@ pub struct SchedulingQueue {
     /// Events that help none of the unschedulable pods, so that repeating them costs no pass over these.
     unhelpful: ClusterEvents,
     sequence: u64,
+    cohorts: cohorts::Cohorts,
 }
 
 impl SchedulingQueue {
@@ -154,10 +168,12 @@ impl SchedulingQueue {
     /// arrival.
     pub fn add(&mut self, id: PodId, class: Arc<PodClass>, priority: i32, timestamp: u64, now: u64) {
         self.sequence += 1;
+        self.leave_cohort(id);
         let Some(entry) = self.entries.get_mut(&id) else {
             let rank = (Reverse(priority), timestamp, self.sequence);
             let rejected_by = FilterSet::default();
-            let entry = Entry { class, rank, part: Part::Active, attempts: 0, last_attempt: 0, rejected_by };
+            let entry =
+                Entry { class, rank, part: Part::Active, attempts: 0, last_attempt: 0, rejected_by, cohort: None };
             self.entries.insert(id, entry);
             self.active.insert(rank, id);
             return;
@@ -181,12 +197,13 @@ impl SchedulingQueue {
 
     /// Removes a pod that is bound or deleted, or belongs to another scheduler.
     pub fn remove(&mut self, id: PodId) {
+        self.leave_cohort(id);
         let Some(entry) = self.entries.remove(&id) else { return };
         match entry.part {
             Part::Active => _ = self.active.remove(&entry.rank),
             Part::Backoff { until } => _ = self.backoff.remove(&(until, id)),
             Part::Unschedulable { since } => _ = self.unschedulable.remove(&(since, id)),
-            Part::InFlight => {}
+            Part::InFlight | Part::Following => {}
         }
     }
 
@@ -230,6 +247,7 @@ impl SchedulingQueue {
 
     /// Activates a pod that waits for an event, after the rest of its backoff.
     pub fn wake_pod(&mut self, id: PodId, now: u64) {
+        self.leave_cohort(id);
         if let Some(Part::Unschedulable { since }) = self.entries.get(&id).map(|entry| entry.part) {
             self.unschedulable.remove(&(since, id));
             self.wake(id, now);
@@ -323,9 +341,7 @@ impl SchedulingQueue {
     /// Activates a pod after the rest of its backoff.
     fn wake(&mut self, id: PodId, now: u64) {
         let Some(entry) = self.entries.get_mut(&id) else { return };
-        let doublings = entry.attempts.saturating_sub(1).min(20);
-        let backoff = (self.waits.initial_backoff << doublings).min(self.waits.max_backoff);
-        let until = entry.last_attempt.saturating_add(backoff);
+        let until = entry.last_attempt.saturating_add(entry.backoff(self.waits));
         if entry.attempts > 0 && until > now {
             entry.part = Part::Backoff { until };
             self.backoff.insert((until, id));

@@ -3,17 +3,21 @@
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Error, Result, ensure};
 use clap::{Args, value_parser};
 use comfy_table::CellAlignment;
 use kelson_managed::catalogue::{Catalogue, Os};
 use kelson_process::progress::{self, Progress};
+use kelson_process::{interval, shutdown};
 use kelson_programs::scheduler::configuration;
 use kelson_scheduler::Settings;
 use kelson_scheduler::replay::{
-    BUILT_IN_PROFILES, MAX_FILE_BYTES, Method, PricedNode, Report, WorkloadReader, built_in_profile, compare,
+    BUILT_IN_PROFILES, MAX_FILE_BYTES, Method, PricedNode, Report, Shadow, WorkloadReader, built_in_profile,
+    check_profiles, compare,
 };
+use kelson_wire::kube::Client;
 
 use crate::client::ClientOptions;
 use crate::output::{self, OutputFormat};
@@ -27,16 +31,23 @@ const MAX_PROFILES: usize = 9;
 pub struct ReplayOptions {
     /// CSV files of nodes and jobs, or the output of `sacct` or `kubectl get -o yaml` [default: the cluster of the
     /// kubeconfig].
-    #[arg(value_name = "FILE", conflicts_with_all = ["kubeconfig", "context"])]
+    #[arg(value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Read a file of jobs with other columns, as in arrival=submitted,duration=runtime:min,cpu:=4.
-    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files")]
+    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files", conflicts_with = "shadow")]
     job_columns: Option<String>,
     /// Read a file of nodes with other columns, as in node=host,gpus=cards,cpu:=96,memory=ram:GiB.
-    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files")]
+    #[arg(long, value_name = "NAME=COLUMN[:UNIT],...", requires = "files", conflicts_with = "shadow")]
     node_columns: Option<String>,
     #[command(flatten)]
     client: ClientOptions,
+    /// Follow the cluster with read access only, then compare what it did with what Kelson would have done. Files can
+    /// have Queues to try.
+    #[arg(long, conflicts_with_all = ["fill", "speedup", "seeds"])]
+    shadow: bool,
+    /// End the shadow after this time, such as 30m [default: at Ctrl-C].
+    #[arg(long = "for", value_name = "DURATION", requires = "shadow", value_parser = interval::parse_positive)]
+    length: Option<Duration>,
     /// KubeSchedulerConfiguration files; or default, most-allocated, packing and queues, also joined by +; or current,
     /// the settings of the cluster.
     #[arg(short, long, value_name = "NAME,...", value_delimiter = ',', default_value = "default,packing")]
@@ -69,7 +80,13 @@ pub struct ReplayOptions {
 
 /// Reads the input, runs all profiles and prints the results.
 pub async fn run(options: ReplayOptions) -> Result<()> {
-    ensure!(options.profile.len() <= MAX_PROFILES, "--profile: compare at most {MAX_PROFILES} at a time");
+    let max_profiles = MAX_PROFILES - usize::from(options.shadow);
+    ensure!(options.profile.len() <= max_profiles, "--profile: compare at most {max_profiles} at a time");
+    let reads_cluster = options.shadow || options.files.is_empty();
+    ensure!(
+        reads_cluster || !options.client.names_a_cluster(),
+        "--kubeconfig and --context cannot be used with files, except with --shadow"
+    );
     ensure!(
         options.gpu_price.is_none_or(|price| (0.0..=1e6).contains(&price)),
         "--gpu-price must be from 0 to 1000000"
@@ -79,12 +96,6 @@ pub async fn run(options: ReplayOptions) -> Result<()> {
     let mut reader = WorkloadReader::default();
     options.job_columns.iter().try_for_each(|mapping| reader.map_job_columns(mapping)).map_err(Error::msg)?;
     options.node_columns.iter().try_for_each(|mapping| reader.map_node_columns(mapping)).map_err(Error::msg)?;
-    let mut current = None;
-    if options.files.is_empty() {
-        let (client, _) = options.client.connect("kelson-replay").context("without files, a cluster is replayed")?;
-        progress::during("reading the cluster", reader.add_cluster(&client)).await.map_err(Error::msg)?;
-        current = Some(SettingsFlags::default().settings(&client).await?);
-    }
     for path in &options.files {
         let name = path.display().to_string();
         let mut content = Vec::new();
@@ -92,11 +103,31 @@ pub async fn run(options: ReplayOptions) -> Result<()> {
         read.context(name.clone())?;
         reader.add_file(&name, &content).map_err(Error::msg)?;
     }
-    let workload = reader.finish(&|node| hourly_price(node, options.gpu_price)).map_err(Error::msg)?;
+
+    let mut client = None;
+    let mut current = None;
+    if reads_cluster {
+        let (connected, _) = options.client.connect("kelson-replay").context("without files, a cluster is replayed")?;
+        current = Some(SettingsFlags::default().settings(&connected).await?);
+        client = Some(connected);
+    }
     let mut profiles = Vec::new();
     for name in &options.profile {
         profiles.push((name.clone(), profile(name, current.as_ref())?));
     }
+    check_profiles(&profiles).map_err(Error::msg)?;
+
+    let gpu_price = options.gpu_price;
+    let price = move |node: &PricedNode<'_>| hourly_price(node, gpu_price);
+    let workload = match client {
+        Some(client) if options.shadow => follow(client, reader, options.length).await?.finish(&price),
+        Some(client) => {
+            progress::during("reading the cluster", reader.add_cluster(&client)).await.map_err(Error::msg)?;
+            reader.finish(&price)
+        }
+        None => reader.finish(&price),
+    };
+    let workload = workload.map_err(Error::msg)?;
 
     let method = match options.fill {
         Some(percent) => Method::Fill { percent, batch: options.batch.map_or(1, usize::from) },
@@ -116,6 +147,16 @@ pub async fn run(options: ReplayOptions) -> Result<()> {
         std::fs::write(&path, draw(&report)).with_context(|| format!("--plot {}", path.display()))?;
     }
     Ok(())
+}
+
+/// Records the cluster for a time, or until a signal. A second signal ends the program.
+async fn follow(client: Client, files: WorkloadReader, length: Option<Duration>) -> Result<Shadow> {
+    let shadow = progress::during("reading the cluster", Shadow::start(client, files)).await.map_err(Error::msg)?;
+    let stop = shutdown::token()?;
+    eprintln!("following the cluster; press Ctrl-C for the report");
+    progress::during("recording", stop.run_until_cancelled(shadow.wait(length))).await;
+    eprintln!("the cluster has bound {} meanwhile", progress::count(shadow.bindings() as u64, "pod"));
+    Ok(shadow)
 }
 
 /// All profiles get the version and gates of the cluster, if there is one.

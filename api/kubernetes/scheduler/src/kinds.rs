@@ -2,7 +2,7 @@
 
 use kelson_wire::kube::Gvr;
 
-const fn namespaced(group: &'static str, version: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
+pub const fn namespaced(group: &'static str, version: &'static str, resource: &'static str, kind: &'static str) -> Gvr {
     Gvr { group, version, resource, kind, namespaced: true }
 }
 

@@ -10,6 +10,8 @@ mod extenders;
 mod groups;
 #[path = "gateway/queues.rs"]
 mod queues;
+#[path = "gateway/shadow.rs"]
+mod shadow;
 #[path = "gateway/workloads.rs"]
 mod workloads;
 

@@ -15,7 +15,7 @@ use crate::kinds;
 use crate::pod_groups::view::{GroupKey, PodGroupView};
 use crate::queues::view::JobView;
 use crate::replay::dates::rfc3339;
-use crate::replay::job::{Amounts, ClusterPod, Job, PodSource};
+use crate::replay::job::{Amounts, ClusterPod, Job, Membership, PodSource};
 use crate::replay::objects::{CLAIM_TEMPLATES, Objects, view};
 use crate::replay::trace::WHOLE;
 use crate::view::PodView;
@@ -61,13 +61,53 @@ impl QueueNames {
     }
 }
 
+pub(super) struct PodReader<'a> {
+    objects: &'a Objects,
+    classes: GpuClasses<'a>,
+    queues: QueueNames,
+    /// By namespace and name.
+    counted_claims: FxHashSet<(Arc<str>, String)>,
+}
+
+impl<'a> PodReader<'a> {
+    pub fn new(objects: &'a Objects, slices: &'a [Arc<ResourceSliceView>]) -> Result<PodReader<'a>, String> {
+        let classes = gpu_classes(objects, slices)?;
+        Ok(PodReader { objects, classes, queues: QueueNames::new(objects)?, counted_claims: FxHashSet::default() })
+    }
+
+    /// Returns a job that arrives at the time 0, and does not end.
+    pub fn job(&mut self, original: &Pod, seen: &PodView) -> Result<Job, String> {
+        let mut pod = original.clone();
+        *pod.status_mut() = json!({}).into();
+        pod.spec_mut().set_node_name("");
+        pod.metadata_mut().set_deletion_timestamp(None::<&str>);
+        let mut requests = Amounts::of(&seen.template.requests.resources);
+        let mut claims = Vec::new();
+        let mut references = Vec::new();
+        for used in original.spec().resource_claims() {
+            let (name, claim) = claim(self.objects, original, used);
+            references.push(json!({"name": used.name(), "resourceClaimName": name}));
+            // The scheduler reports a missing claim.
+            let Some(claim) = claim else { continue };
+            // A claim that pods share counts for the first of them.
+            if self.counted_claims.insert((seen.meta().namespace.clone(), name)) {
+                requests.gpu += claimed_gpu(&*view(&claim)?, &self.classes);
+            }
+            claims.push(claim);
+        }
+        *pod.spec_mut().resource_claims_mut() = Value::from(references).into();
+
+        let queue = self.queues.of(original, seen);
+        let pod = ClusterPod { object: pod, claims, queue, membership: Membership::Unchanged, observed: None };
+        Ok(Job { arrival: 0, duration: None, pods: 1, requests, source: PodSource::Cluster(Box::new(pod)) })
+    }
+}
+
 pub(super) fn read(objects: &Objects, slices: &[Arc<ResourceSliceView>]) -> Result<ClusterPods, String> {
-    let classes = gpu_classes(objects, slices)?;
-    let queues = QueueNames::new(objects)?;
+    let mut reader = PodReader::new(objects, slices)?;
     let created = |pod: &Pod| pod.metadata().creation_timestamp().and_then(rfc3339);
     let first = objects.of(&Gvr::PODS).map(Pod::of).filter_map(created).min().unwrap_or(0);
     let mut uids = FxHashSet::default();
-    let mut counted_claims = FxHashSet::default();
     let mut pods = ClusterPods::default();
     for original in objects.of(&Gvr::PODS).map(Pod::of) {
         let seen: Arc<PodView> = view(original.json())?;
@@ -79,31 +119,9 @@ pub(super) fn read(objects: &Objects, slices: &[Arc<ResourceSliceView>]) -> Resu
             continue;
         }
 
-        let mut pod = original.clone();
-        *pod.status_mut() = json!({}).into();
-        pod.spec_mut().set_node_name("");
-        pod.metadata_mut().set_deletion_timestamp(None::<&str>);
-        let mut requests = Amounts::of(&seen.template.requests.resources);
-        let mut claims = Vec::new();
-        let mut references = Vec::new();
-        for used in original.spec().resource_claims() {
-            let (name, claim) = claim(objects, original, used);
-            references.push(json!({"name": used.name(), "resourceClaimName": name}));
-            // The scheduler reports a missing claim.
-            let Some(claim) = claim else { continue };
-            // A claim that pods share counts for the first of them.
-            if counted_claims.insert((seen.meta().namespace.clone(), name)) {
-                requests.gpu += claimed_gpu(&*view(&claim)?, &classes);
-            }
-            claims.push(claim);
-        }
-        *pod.spec_mut().resource_claims_mut() = Value::from(references).into();
-
         let arrival = created(original).unwrap_or(first);
         let duration = seen.ended.then(|| running_time(original).unwrap_or(0));
-        let source =
-            PodSource::Cluster(Box::new(ClusterPod { object: pod, claims, queue: queues.of(original, &seen) }));
-        pods.jobs.push(Job { arrival, duration, pods: 1, requests, source });
+        pods.jobs.push(Job { arrival, duration, ..reader.job(original, &seen)? });
     }
     Ok(pods)
 }

@@ -8,6 +8,7 @@
 
 mod backlog;
 mod cluster_pods;
+mod cluster_run;
 mod dates;
 #[cfg(test)]
 mod format_tests;
@@ -22,6 +23,7 @@ mod run;
 mod sacct;
 #[cfg(test)]
 mod settle;
+mod shadow;
 mod summary;
 mod table;
 #[cfg(test)]
@@ -41,12 +43,27 @@ pub use self::method::Method;
 pub use self::profiles::{BUILT_IN_PROFILES, built_in_profile};
 pub use self::report::{CurvePoint, JobFigures, Percentages, ProfileReport, Report, RunReport};
 use self::run::Run;
+pub use self::shadow::Shadow;
+pub use self::shadow::figures::{Placement, ShadowFigures};
 pub use self::summary::TextTable;
 pub use self::workload::{MAX_FILE_BYTES, PricedNode, Workload, WorkloadReader};
 use crate::settings::Settings;
 
 /// Runs at the same time. Each has a copy of the cluster.
 const MAX_THREADS: usize = 8;
+/// The name of the profile that shows what the cluster of a shadow has done.
+const CLUSTER: &str = "cluster";
+
+/// Checks profiles as [`compare`] does, for callers that take long to collect a workload.
+///
+/// # Errors
+/// If one has extenders.
+pub fn check_profiles(profiles: &[(String, Settings)]) -> Result<(), String> {
+    match profiles.iter().find(|(_, settings)| !settings.extensions.extenders.is_empty()) {
+        Some((name, _)) => Err(format!("{name}: a replay cannot call extenders; remove them from the file")),
+        None => Ok(()),
+    }
+}
 
 /// Runs each named profile with each seed, on several threads. `progress` gets the percentage that is done.
 ///
@@ -59,8 +76,9 @@ pub fn compare(
     seeds: &[u64],
     progress: &mut (dyn FnMut(u64) + Send),
 ) -> Result<Report, String> {
-    if let Some((name, _)) = profiles.iter().find(|(_, settings)| !settings.extensions.extenders.is_empty()) {
-        return Err(format!("{name}: a replay cannot call extenders; remove them from the file"));
+    check_profiles(profiles)?;
+    if workload.period.is_some() && method != (Method::Timeline { speedup: 1.0 }) {
+        return Err("a shadow follows the arrivals of the cluster, so it can neither fill nor speed up".into());
     }
     let total = profiles.len() * seeds.len();
     let next = AtomicUsize::new(0);
@@ -86,6 +104,16 @@ pub fn compare(
         let runs = results.by_ref().take(seeds.len()).collect::<Result<_, _>>()?;
         reports.push(ProfileReport { name: name.clone(), runs });
     }
+    if let Some((period, (_, settings))) = workload.period.as_ref().zip(profiles.first()) {
+        let mut run = Run::new(workload, workload.jobs.iter().collect(), settings)?;
+        run.follow_cluster(period.length);
+        let real =
+            RunReport { reasons: Vec::new(), ..RunReport::of(&run, method, seeds.first().copied().unwrap_or(0)) };
+        let runs = reports.iter_mut().flat_map(|profile| &mut profile.runs);
+        runs.filter_map(|run| run.shadow.as_mut().zip(real.shadow.as_ref()))
+            .for_each(|(own, real)| own.compare_with(real));
+        reports.insert(0, ProfileReport { name: CLUSTER.into(), runs: vec![real] });
+    }
     let gpus = workload.capacity.gpu as f64 / trace::WHOLE as f64;
     Ok(Report { method, nodes: workload.nodes.len(), gpus, notes: workload.notes.clone(), profiles: reports })
 }
@@ -103,7 +131,10 @@ fn run_once(
     // Ties between nodes depend on the number of workers.
     settings.config.workers = 1;
     // Files do not state their gates, but such objects exist only with them.
-    if !settings.features.has_workloads() && workload.objects.of(&Gvr::POD_GROUPS).next().is_some() {
+    let mut changes = workload.period.iter().flat_map(|period| &period.changes);
+    let has_groups =
+        workload.objects.of(&Gvr::POD_GROUPS).next().is_some() || changes.any(|one| one.gvr == Gvr::POD_GROUPS);
+    if !settings.features.has_workloads() && has_groups {
         settings.features = settings.features.with_workloads();
     }
 

@@ -19,50 +19,83 @@ const MAX_OBJECTS: usize = 2 * MAX_PODS;
 pub(super) const CLAIM_TEMPLATES: Gvr =
     Gvr { resource: "resourceclaimtemplates", kind: "ResourceClaimTemplate", ..Gvr::RESOURCE_CLAIMS };
 
-/// Gives the text of an object to the scheduler.
-type Add = fn(&mut Model, &str) -> serde_json::Result<()>;
+/// The old and the new text of an object.
+type Texts<'a> = [Option<&'a str>; 2];
+/// Gives a change of an object to the scheduler, with the time.
+type Apply = fn(&mut Model, Texts<'_>, u64) -> serde_json::Result<()>;
 
-/// Kinds whose objects exist from the start of a replay to its end.
-const FIXED_KINDS: &[(Gvr, Add)] = &[
-    (Gvr::NAMESPACES, |model, text| added(text).map(|new| model.namespace_changed(&new, 0))),
-    (Gvr::NODES, |model, text| added(text).map(|new| model.node_changed(&new, 0))),
-    (Gvr::DISRUPTION_BUDGETS, |model, text| added(text).map(|new| model.budget_changed(&new))),
-    (Gvr::SERVICES, |model, text| added(text).map(|new| model.default_spread.service_changed(&new))),
-    (Gvr::REPLICATION_CONTROLLERS, |model, text| {
-        added(text).map(|new| model.default_spread.pairs_owner_changed(OwnerKind::ReplicationController, &new))
+/// Kinds whose objects do not depend on the scheduler. They change only in a shadow.
+const FIXED_KINDS: &[(Gvr, Apply)] = &[
+    (Gvr::NAMESPACES, |model, texts, now| delta(texts).map(|delta| model.namespace_changed(&delta, now))),
+    (Gvr::NODES, |model, texts, now| delta(texts).map(|delta| model.node_changed(&delta, now))),
+    (Gvr::DISRUPTION_BUDGETS, |model, texts, _| delta(texts).map(|delta| model.budget_changed(&delta))),
+    (Gvr::SERVICES, |model, texts, _| delta(texts).map(|delta| model.default_spread.service_changed(&delta))),
+    (Gvr::REPLICATION_CONTROLLERS, |model, texts, _| {
+        delta(texts).map(|delta| model.default_spread.pairs_owner_changed(OwnerKind::ReplicationController, &delta))
     }),
-    (Gvr::REPLICA_SETS, |model, text| {
-        added(text).map(|new| model.default_spread.selector_owner_changed(OwnerKind::ReplicaSet, &new))
+    (Gvr::REPLICA_SETS, |model, texts, _| {
+        delta(texts).map(|delta| model.default_spread.selector_owner_changed(OwnerKind::ReplicaSet, &delta))
     }),
-    (Gvr::STATEFUL_SETS, |model, text| {
-        added(text).map(|new| model.default_spread.selector_owner_changed(OwnerKind::StatefulSet, &new))
+    (Gvr::STATEFUL_SETS, |model, texts, _| {
+        delta(texts).map(|delta| model.default_spread.selector_owner_changed(OwnerKind::StatefulSet, &delta))
     }),
-    (Gvr::STORAGE_CLASSES, |model, text| added(text).map(|new| model.class_changed(&new, 0))),
-    (Gvr::CSI_DRIVERS, |model, text| added(text).map(|new| model.driver_changed(&new, 0))),
-    (Gvr::CSI_NODES, |model, text| added(text).map(|new| model.limits_changed(&new, 0))),
-    (Gvr::STORAGE_CAPACITIES, |model, text| added(text).map(|new| model.capacity_changed(&new, 0))),
-    (Gvr::VOLUMES, |model, text| added(text).map(|new| model.volume_changed(&new, 0))),
-    (Gvr::VOLUME_CLAIMS, |model, text| added(text).map(|new| model.claim_changed(&new, 0))),
-    (Gvr::DEVICE_TAINT_RULES, |model, text| added(text).map(|new| model.taint_rule_changed(&new, 0))),
-    (Gvr::RESOURCE_SLICES, |model, text| added(text).map(|new| model.resource_slice_changed(&new, 0))),
-    (Gvr::DEVICE_CLASSES, |model, text| added(text).map(|new| model.device_class_changed(&new, 0))),
-    (kinds::POD_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
-    (Gvr::POD_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
-    (kinds::QUEUED_GROUPS, |model, text| added(text).map(|new| model.group_changed(&new, 0))),
-    (kinds::TOPOLOGIES, |model, text| added(text).map(|new| model.topology_changed(&new, 0))),
-    (kinds::QUEUES, |model, text| added(text).map(|new| model.queue_changed(&new))),
-    (Gvr::PRIORITY_CLASSES, |model, text| added(text).map(|new| model.priority_class_changed(&new))),
-    (Gvr::JOBS, |model, text| added(text).map(|new| model.job_changed(&new))),
+    (Gvr::STORAGE_CLASSES, |model, texts, now| delta(texts).map(|delta| model.class_changed(&delta, now))),
+    (Gvr::CSI_DRIVERS, |model, texts, now| delta(texts).map(|delta| model.driver_changed(&delta, now))),
+    (Gvr::CSI_NODES, |model, texts, now| delta(texts).map(|delta| model.limits_changed(&delta, now))),
+    (Gvr::STORAGE_CAPACITIES, |model, texts, now| delta(texts).map(|delta| model.capacity_changed(&delta, now))),
+    (Gvr::VOLUMES, |model, texts, now| delta(texts).map(|delta| model.volume_changed(&delta, now))),
+    (Gvr::VOLUME_CLAIMS, |model, texts, now| delta(texts).map(|delta| model.claim_changed(&delta, now))),
+    (Gvr::DEVICE_TAINT_RULES, |model, texts, now| delta(texts).map(|delta| model.taint_rule_changed(&delta, now))),
+    (Gvr::RESOURCE_SLICES, |model, texts, now| delta(texts).map(|delta| model.resource_slice_changed(&delta, now))),
+    (Gvr::DEVICE_CLASSES, |model, texts, now| delta(texts).map(|delta| model.device_class_changed(&delta, now))),
+    (kinds::POD_GROUPS, |model, texts, now| delta(texts).map(|delta| model.group_changed(&delta, now))),
+    (Gvr::POD_GROUPS, |model, texts, now| delta(texts).map(|delta| model.group_changed(&delta, now))),
+    (kinds::QUEUED_GROUPS, |model, texts, now| delta(texts).map(|delta| model.group_changed(&delta, now))),
+    (kinds::TOPOLOGIES, |model, texts, now| delta(texts).map(|delta| model.topology_changed(&delta, now))),
+    (kinds::QUEUES, |model, texts, _| delta(texts).map(|delta| model.queue_changed(&delta))),
+    (Gvr::PRIORITY_CLASSES, |model, texts, _| delta(texts).map(|delta| model.priority_class_changed(&delta))),
+    (Gvr::JOBS, |model, texts, _| delta(texts).map(|delta| model.job_changed(&delta))),
 ];
 /// Kinds from which jobs are made.
 const JOB_KINDS: &[Gvr] = &[Gvr::PODS, Gvr::RESOURCE_CLAIMS, CLAIM_TEMPLATES];
 
-fn all_kinds() -> impl Iterator<Item = &'static Gvr> {
+pub(super) fn all_kinds() -> impl Iterator<Item = &'static Gvr> {
     FIXED_KINDS.iter().map(|(gvr, _)| gvr).chain(JOB_KINDS)
 }
 
-fn added<T: Keyed>(text: &str) -> serde_json::Result<Delta<T>> {
-    Ok(Delta { old: None, new: Some(Arc::new(T::decode(text)?)) })
+pub(super) fn is_fixed_kind(gvr: &Gvr) -> bool {
+    FIXED_KINDS.iter().any(|(fixed, _)| fixed == gvr)
+}
+
+fn delta<T: Keyed>(texts: Texts<'_>) -> serde_json::Result<Delta<T>> {
+    let [old, new] = texts.map(|text| text.map(|text| T::decode(text).map(Arc::new)).transpose());
+    Ok(Delta { old: old?, new: new? })
+}
+
+/// A change of an object in a cluster.
+#[derive(Debug)]
+pub(super) struct Change {
+    /// In milliseconds.
+    pub time: u64,
+    pub gvr: Gvr,
+    pub name: Arc<str>,
+    pub old: Option<Arc<str>>,
+    pub new: Option<Arc<str>>,
+}
+
+impl Change {
+    /// At the same time, an object comes after those that it refers to.
+    pub fn order(&self) -> (u64, Option<usize>) {
+        (self.time, FIXED_KINDS.iter().position(|(gvr, _)| *gvr == self.gvr))
+    }
+
+    /// Like a running scheduler, it leaves out an object that cannot be decoded.
+    pub fn apply(&self, model: &mut Model) {
+        let Some((_, apply)) = FIXED_KINDS.iter().find(|(gvr, _)| *gvr == self.gvr) else { return };
+        if let Err(error) = apply(model, [self.old.as_deref(), self.new.as_deref()], self.time) {
+            tracing::warn!(kind = self.gvr.kind, name = &*self.name, %error, "left out");
+        }
+    }
 }
 
 /// Converts an object to what the scheduler keeps of it.
@@ -203,6 +236,19 @@ impl Objects {
         }
     }
 
+    /// Adds an object of a cluster in place of an earlier one with its name.
+    pub fn replace(&mut self, gvr: &Gvr, object: Value) -> Result<(), String> {
+        let object = Document::from(object);
+        let key = (object.metadata().namespace().to_string(), object.metadata().name().to_string());
+        let replaced = self.by_kind.get_mut(&(gvr.group, gvr.kind)).and_then(|objects| objects.remove(&key));
+        self.count -= usize::from(replaced.is_some());
+        self.insert(gvr, object)
+    }
+
+    pub fn has_only(&self, kinds: &[Gvr]) -> bool {
+        self.unused.is_empty() && kinds.iter().flat_map(|gvr| self.of(gvr)).count() == self.count
+    }
+
     /// Returns the objects of a kind, by namespace and name.
     pub fn of<'a>(&'a self, gvr: &Gvr) -> impl Iterator<Item = &'a Value> + use<'a> {
         self.by_kind.get(&(gvr.group, gvr.kind)).into_iter().flat_map(BTreeMap::values)
@@ -214,9 +260,9 @@ impl Objects {
 
     /// Gives all objects but pods and their claims to a scheduler.
     pub fn add_to(&self, model: &mut Model) -> Result<(), String> {
-        for (gvr, add) in FIXED_KINDS {
+        for (gvr, apply) in FIXED_KINDS {
             for object in self.of(gvr) {
-                add(model, &object.to_string()).map_err(|error| invalid(object, &error))?;
+                apply(model, [None, Some(&object.to_string())], 0).map_err(|error| invalid(object, &error))?;
             }
         }
         Ok(())

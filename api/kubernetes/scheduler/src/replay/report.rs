@@ -7,6 +7,7 @@ use serde::Serialize;
 use crate::replay::job::{Amounts, Job};
 use crate::replay::method::Method;
 use crate::replay::run::{JobRecord, Run, Sample};
+use crate::replay::shadow::figures::ShadowFigures;
 use crate::replay::trace::WHOLE;
 
 const HOUR: f64 = 3_600_000.0;
@@ -75,6 +76,8 @@ pub struct RunReport {
     /// The most frequent messages of the jobs that neither run nor have ended, each with their number.
     pub reasons: Vec<(String, usize)>,
     pub curve: Vec<CurvePoint>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shadow: Option<ShadowFigures>,
 }
 
 /// Requests of the bound pods, in percent of the capacity of all nodes.
@@ -138,19 +141,20 @@ impl Percentages {
 }
 
 impl JobFigures {
-    fn of(records: &[&JobRecord], is_timed: bool) -> JobFigures {
-        let mut waits: Vec<u64> = records.iter().filter(|job| job.has_started).map(|job| job.waited).collect();
+    fn of(jobs: &[(&Job, &JobRecord)], is_timed: bool) -> JobFigures {
+        let records: Vec<&JobRecord> = jobs.iter().map(|(_, record)| *record).collect();
+        let scheduled = jobs.iter().filter(|(job, record)| record.has_started && !job.is_given());
+        let mut waits: Vec<u64> = scheduled.map(|(_, record)| record.waited).collect();
         waits.sort_unstable();
-        let started = waits.len();
-        let has_waits = is_timed && started > 0;
-        let rank = |percent: usize| has_waits.then(|| waits[(started * percent).div_ceil(100) - 1] as f64 / 1000.0);
+        let has_waits = is_timed && !waits.is_empty();
+        let rank = |percent: usize| has_waits.then(|| waits[(waits.len() * percent).div_ceil(100) - 1] as f64 / 1000.0);
         let total: f64 = waits.iter().map(|wait| *wait as f64 / 1000.0).sum();
         JobFigures {
             jobs: records.len(),
-            started,
+            started: records.iter().filter(|job| job.has_started).count(),
             displaced: records.iter().filter(|job| job.is_displaced).count(),
             preemptions: records.iter().map(|job| u64::from(job.preemptions)).sum(),
-            mean_wait_seconds: has_waits.then(|| total / started as f64),
+            mean_wait_seconds: has_waits.then(|| total / waits.len() as f64),
             median_wait_seconds: rank(50),
             p95_wait_seconds: rank(95),
             max_wait_seconds: rank(100),
@@ -183,7 +187,7 @@ impl RunReport {
             mean_allocated: has_length.then_some(mean_allocated),
             final_allocated: Percentages::of(last.allocated, capacity),
             allocated_at_full_load: at_full_load.map(|sample| Percentages::of(sample.allocated, capacity)),
-            all: JobFigures::of(&Vec::from_iter(&run.records), is_timed),
+            all: JobFigures::of(&Vec::from_iter(counted_jobs(run)), is_timed),
             by_size: grouped(run, is_timed, size_of),
             by_queue: grouped(run, is_timed, Job::queue),
             evictions: run.evictions,
@@ -194,6 +198,7 @@ impl RunReport {
             final_hourly_cost: has_prices.then_some(last.price as f64 / 1e6),
             reasons: reasons(&run.records),
             curve: curve(run, is_timed),
+            shadow: run.workload.period.as_ref().map(|period| ShadowFigures::of(run, period.length)),
         }
     }
 }
@@ -202,10 +207,15 @@ fn size_of(job: &Job) -> &str {
     SIZES.iter().find(|(_, most)| job.gpu() <= *most).map_or("", |(name, _)| name)
 }
 
+/// Daemons allocate resources, but are no jobs.
+fn counted_jobs<'a>(run: &'a Run<'_>) -> impl Iterator<Item = (&'a Job, &'a JobRecord)> {
+    run.jobs.iter().map(|job| &**job).zip(&run.records).filter(|(job, _)| !job.is_daemon())
+}
+
 fn grouped(run: &Run<'_>, is_timed: bool, group_of: fn(&Job) -> &str) -> BTreeMap<String, JobFigures> {
-    let mut groups: BTreeMap<&str, Vec<&JobRecord>> = BTreeMap::new();
-    for (job, record) in run.jobs.iter().zip(&run.records) {
-        groups.entry(group_of(job)).or_default().push(record);
+    let mut groups: BTreeMap<&str, Vec<(&Job, &JobRecord)>> = BTreeMap::new();
+    for (job, record) in counted_jobs(run) {
+        groups.entry(group_of(job)).or_default().push((job, record));
     }
     groups.remove("");
     groups.into_iter().map(|(name, records)| (name.into(), JobFigures::of(&records, is_timed))).collect()
@@ -213,7 +223,7 @@ fn grouped(run: &Run<'_>, is_timed: bool, group_of: fn(&Job) -> &str) -> BTreeMa
 
 fn reasons(records: &[JobRecord]) -> Vec<(String, usize)> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
-    for record in records {
+    for record in records.iter().filter(|record| !record.has_left) {
         let untried = (!record.has_started).then_some("not tried, as with scheduling gates");
         if let Some(message) = record.message.as_deref().or(untried) {
             *counts.entry(message).or_default() += 1;

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kelson_sched::PodId;
-use kelson_wire::kube::{Delta, Keyed};
+use kelson_wire::kube::{Delta, Gvr, Keyed};
 use rustc_hash::FxHashMap;
 
 use crate::binding::PodBinding;
 use crate::model::Model;
 use crate::pod_groups::view::PodGroupView;
 use crate::replay::backlog::Backlog;
-use crate::replay::job::{Amounts, Job, PodSource};
+use crate::replay::job::{Amounts, ClusterPod, Job, Membership, PodSource};
 use crate::replay::manifests;
-use crate::replay::objects::view;
+use crate::replay::objects::{Change, view};
 use crate::replay::virtual_api::VirtualApi;
 use crate::replay::workload::Workload;
 use crate::settings::Settings;
@@ -57,6 +57,13 @@ pub(super) struct JobRecord {
     pub lost: u64,
     /// The scheduler's last message, unless the job has started since.
     pub message: Option<Arc<str>>,
+    /// The node of its latest binding.
+    pub last_node: Option<Arc<str>>,
+    /// It was deleted, and waits no longer.
+    pub has_left: bool,
+    is_waiting: bool,
+    /// The time of its [`Event::End`].
+    ends: Option<u64>,
     /// When it was last submitted or started.
     since: u64,
     /// The uids of its pods.
@@ -70,6 +77,10 @@ pub(super) struct JobRecord {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Event {
     End,
+    /// The pod of a shadow was deleted.
+    Leave,
+    /// Has the index of a change of a shadow, not of a job.
+    Change,
     Submit,
 }
 
@@ -85,13 +96,13 @@ pub(super) struct Run<'a> {
     #[cfg(test)]
     pub attempts: usize,
     pub backlog: Backlog,
-    api: VirtualApi,
+    pub api: VirtualApi,
     settings: &'a Settings,
     /// Time, event and index of the job.
     events: BTreeSet<(u64, Event, usize)>,
     job_of_pod: FxHashMap<Arc<str>, usize>,
     pods_on_node: FxHashMap<Arc<str>, usize>,
-    current: Sample,
+    pub current: Sample,
     started: usize,
 }
 
@@ -99,6 +110,11 @@ impl<'a> Run<'a> {
     pub fn new(workload: &'a Workload, jobs: Vec<&'a Job>, settings: &'a Settings) -> Result<Run<'a>, String> {
         let mut model = Model::configured(settings, settings.new_metrics());
         workload.objects.add_to(&mut model)?;
+        for group in
+            workload.period.iter().flat_map(|period| &period.groups).filter(|_| settings.extensions.queues().is_some())
+        {
+            model.group_changed(&Delta { old: None, new: Some(group.clone()) }, 0);
+        }
         let mut current = Sample::default();
         for pod in &workload.daemons {
             model.pod_changed(&Delta { old: None, new: Some(pod.clone()) }, 0);
@@ -127,12 +143,21 @@ impl<'a> Run<'a> {
     pub fn follow_timeline(&mut self, speedup: f64, progress: &mut dyn FnMut(usize)) -> Result<(), String> {
         let arrivals = self.jobs.iter().map(|job| (job.arrival as f64 / speedup) as u64);
         self.events = arrivals.enumerate().map(|(at, time)| (time, Event::Submit, at)).collect();
-        while let Some(now) = self.next_time() {
+        let period = self.workload.period.as_ref();
+        let changes = period.map_or(&[][..], |period| &period.changes);
+        self.events.extend(changes.iter().enumerate().map(|(at, change)| (change.time, Event::Change, at)));
+        for (at, job) in self.jobs.iter().enumerate().filter(|(_, job)| job.duration.is_none()) {
+            self.events.extend(job.observed().and_then(|observed| observed.ended).map(|time| (time, Event::Leave, at)));
+        }
+
+        while let Some(now) = self.next_time().filter(|time| period.is_none_or(|period| *time <= period.length)) {
             self.api.now = now;
             while let Some((_, event, at)) = self.events.first().copied().filter(|(time, ..)| *time <= now) {
                 self.events.pop_first();
                 match event {
-                    Event::End => self.remove(at),
+                    Event::End => self.complete(at),
+                    Event::Leave => self.leave(at),
+                    Event::Change => self.apply(&changes[at]),
                     Event::Submit => self.submit(at)?,
                 }
             }
@@ -142,11 +167,30 @@ impl<'a> Run<'a> {
             }
             progress(self.started);
         }
-
-        for record in self.records.iter_mut().filter(|record| record.is_displaced && !record.pods.is_empty()) {
-            record.waited += self.current.time - record.since;
-        }
+        self.close(period.map_or(self.current.time, |period| period.length));
         Ok(())
+    }
+
+    /// Ends the run at a time. Jobs that wait have waited until then.
+    pub fn close(&mut self, time: u64) {
+        if self.current.time < time {
+            self.samples.push(Sample { time, ..self.current });
+        }
+        for record in self.records.iter_mut().filter(|record| record.is_waiting) {
+            record.waited += time - record.since;
+        }
+    }
+
+    /// Pods that Kelson has placed lose a node that is removed. The cluster deletes the others itself.
+    fn apply(&mut self, change: &Change) {
+        if change.gvr == Gvr::NODES && change.new.is_none() {
+            let is_moved = |at: &usize| !self.jobs[*at].is_given() || self.records[*at].preemptions > 0;
+            let is_there = |at: &usize| self.records[*at].nodes.contains(&change.name);
+            let displaced: BTreeSet<usize> =
+                self.job_of_pod.values().copied().filter(is_there).filter(is_moved).collect();
+            displaced.into_iter().for_each(|at| self.preempt(at));
+        }
+        change.apply(&mut self.api.model);
     }
 
     fn next_time(&self) -> Option<u64> {
@@ -236,8 +280,11 @@ impl<'a> Run<'a> {
     fn submit(&mut self, at: usize) -> Result<(), String> {
         let job = self.jobs[at];
         let record = &mut self.records[at];
+        if record.has_left {
+            return Ok(());
+        }
         match &job.source {
-            PodSource::Cluster(pod) => record.pods.push(self.api.create_pod(pod.object.clone(), pod.claims.clone())?),
+            PodSource::Cluster(pod) => return self.submit_pod(at, pod),
             PodSource::Trace(wanted) => {
                 let name = format!("job-{at}");
                 let group = (job.pods > 1).then_some(name.as_str());
@@ -253,40 +300,92 @@ impl<'a> Run<'a> {
             }
         }
         self.job_of_pod.extend(record.pods.iter().map(|uid| (uid.clone(), at)));
+        self.count_arrival(at);
+        Ok(())
+    }
+
+    /// A pod whose node is given runs there until it is preempted.
+    fn submit_pod(&mut self, at: usize, pod: &ClusterPod) -> Result<(), String> {
+        let observed = pod.observed.as_ref().filter(|_| self.records[at].preemptions == 0);
+        let placed = observed.and_then(|observed| observed.placed.as_ref());
+        let (mut object, claims) = placed.cloned().unwrap_or_else(|| (pod.object.clone(), pod.claims.clone()));
+        let node: Arc<str> = object.spec().node_name().into();
+        if placed.is_some() {
+            object.status_mut().set_start_time(self.api.date_before(self.ran_before(at)));
+        }
+        if self.settings.extensions.queues().is_some() {
+            object = pod.grouped(object);
+            if let Membership::Refused(why) = &pod.membership {
+                self.records[at].message = Some(why.clone());
+            }
+        }
+
+        let uid = self.api.create_pod(object, claims)?;
+        self.job_of_pod.insert(uid.clone(), at);
+        self.records[at].pods.push(uid);
+        self.count_arrival(at);
+        if placed.is_some() {
+            self.count_binding(at, &node);
+        }
+        Ok(())
+    }
+
+    /// Returns the running time that a job has brought into a shadow, and not lost since.
+    fn ran_before(&self, at: usize) -> u64 {
+        let observed = self.jobs[at].observed().filter(|_| self.records[at].preemptions == 0);
+        observed.map_or(0, |observed| observed.ran_before)
+    }
+
+    pub fn count_arrival(&mut self, at: usize) {
+        let record = &mut self.records[at];
         record.since = self.api.now;
+        record.is_waiting = true;
         self.current.time = self.api.now;
         self.current.waiting += 1;
-        self.current.arrived_gpu += if record.preemptions == 0 { job.gpu() } else { 0 };
-        Ok(())
+        self.current.arrived_gpu += if record.preemptions == 0 { self.jobs[at].gpu() } else { 0 };
     }
 
     fn bind(&mut self, binding: &PodBinding) -> Result<(), String> {
         let Some(&at) = self.job_of_pod.get(&binding.view.meta().uid) else { return Ok(()) };
-        if !self.api.model.is_binding(binding) {
-            return Ok(());
+        if self.api.model.is_binding(binding) {
+            self.api.bind(binding)?;
+            self.count_binding(at, &binding.node);
         }
-        self.api.bind(binding)?;
+        Ok(())
+    }
+
+    /// A job starts with its last pod.
+    pub fn count_binding(&mut self, at: usize, node: &Arc<str>) {
         let job = self.jobs[at];
-        self.count_pod(job, &binding.node, 1);
+        self.count_pod(job, node, 1);
 
         let now = self.api.now;
+        let ran_before = self.ran_before(at);
         let record = &mut self.records[at];
-        record.nodes.push(binding.node.clone());
+        record.nodes.push(node.clone());
+        record.last_node = Some(node.clone());
         if record.nodes.len() == job.pods {
             self.started += usize::from(!record.has_started);
             self.current.waiting -= 1;
-            self.events.extend(job.duration.map(|duration| (now + duration, Event::End, at)));
+            record.ends = job.duration.map(|duration| now + duration - ran_before);
+            self.events.extend(record.ends.map(|time| (time, Event::End, at)));
             record.has_started = true;
+            record.is_waiting = false;
             record.is_displaced = false;
             record.waited += now - record.since;
             record.since = now;
             record.message = None;
         }
-        Ok(())
     }
 
     /// Adds (`by` = 1) or removes (-1) a bound pod.
     fn count_pod(&mut self, job: &Job, node: &Arc<str>, by: isize) {
+        self.current.allocated.add(job.requests, by as i128);
+        self.backlog.count_pod(job, by as i128);
+        self.current.time = self.api.now;
+        if job.is_daemon() {
+            return;
+        }
         let pods = self.pods_on_node.entry(node.clone()).or_default();
         let was_empty = *pods == 0;
         *pods = pods.saturating_add_signed(by);
@@ -294,31 +393,53 @@ impl<'a> Run<'a> {
             self.current.nodes = self.current.nodes.saturating_add_signed(by);
             self.current.price += self.workload.nodes.get(node).copied().flatten().unwrap_or(0) * by as i128;
         }
-        self.current.allocated.add(job.requests, by as i128);
-        self.backlog.count_pod(job, by as i128);
-        self.current.time = self.api.now;
     }
 
     /// A job that loses a pod starts again from its beginning.
     fn preempt(&mut self, at: usize) {
-        let job = self.jobs[at];
+        self.count_preemption(at);
+        if self.records[at].preemptions <= MAX_RESTARTS {
+            self.events.insert((self.api.now + RESTART_DELAY, Event::Submit, at));
+        }
+        self.remove(at);
+    }
+
+    pub fn count_preemption(&mut self, at: usize) {
+        let ran_before = self.ran_before(at);
         let record = &mut self.records[at];
-        if record.nodes.len() == job.pods {
-            record.lost += self.api.now - record.since;
-            self.events.remove(&(record.since + job.duration.unwrap_or(0), Event::End, at));
+        if record.nodes.len() == self.jobs[at].pods {
+            record.lost += ran_before + self.api.now - record.since;
+        }
+        if let Some(time) = record.ends.take() {
+            self.events.remove(&(time, Event::End, at));
         }
         record.preemptions += 1;
         record.is_displaced = true;
         record.message = Some("preempted".into());
-        if record.preemptions <= MAX_RESTARTS {
-            self.events.insert((self.api.now + RESTART_DELAY, Event::Submit, at));
+    }
+
+    fn complete(&mut self, at: usize) {
+        // The gang of a trace ends as a whole.
+        if self.jobs[at].cluster_pod().is_some() {
+            self.records[at].pods.iter().for_each(|uid| self.api.complete_pod(uid));
+        }
+        self.remove(at);
+    }
+
+    /// Removes a job for good, whether it runs, waits, or is about to be submitted again.
+    pub fn leave(&mut self, at: usize) {
+        let record = &mut self.records[at];
+        record.has_left = true;
+        if record.is_waiting {
+            record.waited += self.api.now - record.since;
+            self.current.time = self.api.now;
         }
         self.remove(at);
     }
 
     fn remove(&mut self, at: usize) {
         let record = &mut self.records[at];
-        self.current.waiting -= usize::from(record.nodes.len() < record.pods.len());
+        self.current.waiting -= usize::from(std::mem::take(&mut record.is_waiting));
         for uid in std::mem::take(&mut record.pods) {
             self.api.delete_pod(&uid);
             self.job_of_pod.remove(&uid);

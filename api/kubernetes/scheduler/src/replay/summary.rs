@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::replay::method::Method;
 use crate::replay::report::{JobFigures, ProfileReport, Report, RunReport, SIZES};
+use crate::replay::shadow::figures::{Placement, ShadowFigures, most_different};
 
 /// Rows of cells. The first row is the header, and each profile has a column.
 pub type TextTable = Vec<Vec<String>>;
@@ -36,6 +37,21 @@ const LINES: &[Line] = &[
     ("their cost per hour", |run| run.final_hourly_cost, money),
 ];
 
+const SHADOW_LINES: &[Line] = &[
+    ("GPUs allocated, mean", |run| Some(run.shadow.as_ref()?.allocated_gpus), |gpus| format!("{gpus:.2}")),
+    ("  difference", |run| Some(run.shadow.as_ref()?.allocated_gpus_difference), |gpus| format!("{gpus:+.2}")),
+    ("wait of pods, mean", |run| Some(run.shadow.as_ref()?.mean_wait_seconds), short_duration),
+    ("  difference", |run| Some(run.shadow.as_ref()?.mean_wait_seconds_difference), signed_duration),
+    ("wait of pods, p95", |run| Some(run.shadow.as_ref()?.p95_wait_seconds), short_duration),
+    ("  difference", |run| Some(run.shadow.as_ref()?.p95_wait_seconds_difference), signed_duration),
+    ("pods to place", |run| Some(run.shadow.as_ref()?.placements.len() as f64), count),
+    ("started only with Kelson", |run| Some(run.shadow.as_ref()?.started_only_here as f64), count),
+    ("started only in the cluster", |run| Some(run.shadow.as_ref()?.started_only_in_cluster as f64), count),
+    ("started on another node", |run| Some(run.shadow.as_ref()?.on_other_nodes as f64), count),
+];
+/// Pods in the table of a shadow. JSON has all.
+const MAX_PLACEMENTS: usize = 20;
+
 fn percent(value: f64) -> String {
     format!("{value:.2} %")
 }
@@ -55,6 +71,18 @@ fn short_duration(seconds: f64) -> String {
     format!("{} {unit}", count(seconds / length))
 }
 
+fn signed_duration(seconds: f64) -> String {
+    format!("{}{}", if seconds < 0.0 { '-' } else { '+' }, short_duration(seconds.abs()))
+}
+
+fn node_and_wait(pod: &Placement) -> String {
+    format!("{}, {}", printable(pod.node.as_deref().unwrap_or("not started")), short_duration(pod.wait_seconds))
+}
+
+fn first_shadow(profile: &ProfileReport) -> Option<&ShadowFigures> {
+    profile.runs.first()?.shadow.as_ref()
+}
+
 /// Replaces the characters that would control a terminal.
 fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
@@ -67,7 +95,9 @@ impl Report {
 
     /// One line on the cluster, the method and the seeds.
     pub fn title(&self) -> String {
+        let followed = self.runs().find(|run| run.shadow.is_some()).and_then(|run| run.seconds);
         let method = match self.method {
+            _ if followed.is_some() => format!("the cluster for {}", short_duration(followed.unwrap_or(0.0))),
             Method::Timeline { speedup: 1.0 } => "arrivals as recorded".into(),
             Method::Timeline { speedup } => format!("arrivals {speedup} times as fast"),
             Method::Fill { percent, batch } => format!("filled up to {percent} % of the GPUs, {batch} at a time"),
@@ -106,11 +136,27 @@ impl Report {
         }
 
         let queues: BTreeSet<&str> = self.runs().flat_map(|run| run.by_queue.keys()).map(String::as_str).collect();
-        let mut tables = vec![totals];
+        let mut tables = self.shadow_tables();
+        tables.push(totals);
         tables.extend(self.job_tables("SIZE", &self.sizes(), |run, name| run.by_size.get(name)));
         tables.extend(self.job_tables("QUEUE", &Vec::from_iter(queues), |run, name| run.by_queue.get(name)));
         tables.retain(|table| table.len() > 1);
         tables
+    }
+
+    fn shadow_tables(&self) -> Vec<TextTable> {
+        let runs: Vec<&ShadowFigures> = self.profiles.iter().filter_map(first_shadow).collect();
+        let Some(cluster) = runs.first() else { return Vec::new() };
+        let mut differences = vec![self.header("SHADOW")];
+        for (name, figure, write) in SHADOW_LINES {
+            differences.push(self.row(name, &|profile| profile.mean(figure).map(write)));
+        }
+        let mut placements = vec![self.header("NODE AND WAIT, LARGEST DIFFERENCES")];
+        for at in most_different(&runs, MAX_PLACEMENTS) {
+            let cell = |profile: &ProfileReport| Some(node_and_wait(&first_shadow(profile)?.placements[at]));
+            placements.push(self.row(&cluster.placements[at].pod, &cell));
+        }
+        vec![differences, placements]
     }
 
     fn job_tables(&self, by: &str, names: &[&str], find: Lookup) -> [TextTable; 2] {

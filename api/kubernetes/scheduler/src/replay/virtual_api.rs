@@ -131,6 +131,21 @@ impl VirtualApi {
         self.model.resource_claim_changed(&claim.changed(), self.now);
     }
 
+    /// Lets a pod succeed, so that the rest of its gang runs on.
+    pub fn complete_pod(&mut self, uid: &str) {
+        let Some(pod) = self.pods.get_mut(uid) else { return };
+        let mut completed = PodView::clone(&pod.view);
+        completed.ended = true;
+        completed.has_succeeded = true;
+        let old = std::mem::replace(&mut pod.view, Arc::new(completed));
+        self.model.pod_changed(&Delta { old: Some(old), new: Some(pod.view.clone()) }, self.now);
+    }
+
+    /// Returns the date that was this many milliseconds ago.
+    pub fn date_before(&self, millis: u64) -> String {
+        timestamp::format(UNIX_EPOCH + Duration::from_millis((EPOCH + self.now).saturating_sub(millis)))
+    }
+
     pub fn delete_pod(&mut self, uid: &str) {
         let Some(pod) = self.pods.remove(uid) else { return };
         self.model.pod_changed(&Delta { old: Some(pod.view), new: None }, self.now);

@@ -11,9 +11,10 @@ use rustc_hash::FxHashMap;
 
 use crate::devices::view::ResourceSliceView;
 use crate::kinds::QUEUES;
+use crate::pod_groups::view::PodGroupView;
 use crate::replay::job::{Amounts, Job};
 use crate::replay::mapping::{Mapping, Subject};
-use crate::replay::objects::{Objects, view};
+use crate::replay::objects::{Change, Objects, view};
 use crate::replay::trace::{Trace, WHOLE};
 use crate::replay::{cluster_pods, manifests};
 use crate::view::{NodeView, PodView};
@@ -43,8 +44,8 @@ impl PricedNode<'_> {
 #[derive(Debug, Default)]
 pub struct WorkloadReader {
     pub(super) trace: Trace,
-    objects: Objects,
-    notes: Vec<String>,
+    pub(super) objects: Objects,
+    pub(super) notes: Vec<String>,
 }
 
 /// Nodes and jobs to replay.
@@ -61,9 +62,26 @@ pub struct Workload {
     pub(super) shares_gpus: bool,
     /// What was left out or assumed.
     pub(super) notes: Vec<String>,
+    /// Only in a shadow.
+    pub(super) period: Option<Period>,
+}
+
+/// The time in which a shadow has followed a cluster.
+#[derive(Debug)]
+pub(super) struct Period {
+    /// In milliseconds.
+    pub length: u64,
+    /// In the order of their time. Those at 0 create the objects of the start.
+    pub changes: Vec<Change>,
+    /// What the pod grouper of a profile with queues would have written.
+    pub groups: Vec<Arc<PodGroupView>>,
 }
 
 impl WorkloadReader {
+    pub(super) fn has_only(&self, kinds: &[Gvr]) -> bool {
+        self.trace.nodes.is_empty() && self.trace.jobs.is_empty() && self.objects.has_only(kinds)
+    }
+
     /// Lets later files of jobs have other columns, as in `arrival=submitted,duration=runtime:min,cpu:=4`.
     ///
     /// # Errors
@@ -177,6 +195,15 @@ impl WorkloadReader {
     }
 }
 
+/// Returns the node of a slice, and the thousandths of its GPUs.
+pub(super) fn gpus_of_slice(view: &ResourceSliceView) -> Option<(&str, i128)> {
+    let settings = PackingSettings::default();
+    let slice = &view.slice;
+    let NodeSelection::Node(node) = &slice.reach else { return None };
+    let gpus = slice.devices.iter().filter(|device| settings.is_gpu_device(&slice.driver, device));
+    Some((node, gpus.count() as i128 * i128::from(WHOLE)))
+}
+
 /// Sorts jobs, and shifts them so that the first arrives at `start`. Returns the last arrival.
 fn start_at(jobs: &mut [Job], start: u64) -> u64 {
     sort::by_key(jobs, |job| job.arrival);
@@ -187,19 +214,15 @@ fn start_at(jobs: &mut [Job], start: u64) -> u64 {
 
 impl Workload {
     /// Returns the GPUs of the largest node.
-    fn count_nodes(
+    pub(super) fn count_nodes(
         &mut self,
         trace: &Trace,
         slices: &[Arc<ResourceSliceView>],
         price: &dyn Fn(&PricedNode<'_>) -> Option<f64>,
     ) -> Result<i64, String> {
-        let settings = PackingSettings::default();
         let mut devices: FxHashMap<&str, i128> = FxHashMap::default();
-        for slice in slices.iter().map(|view| &view.slice) {
-            if let NodeSelection::Node(node) = &slice.reach {
-                let gpus = slice.devices.iter().filter(|device| settings.is_gpu_device(&slice.driver, device));
-                *devices.entry(node).or_default() += gpus.count() as i128 * i128::from(WHOLE);
-            }
+        for (node, gpus) in slices.iter().filter_map(|slice| gpus_of_slice(slice)) {
+            *devices.entry(node).or_default() += gpus;
         }
 
         let given: FxHashMap<&str, f64> =
@@ -231,7 +254,7 @@ impl Workload {
     }
 
     /// Creates the queues that jobs name, if the input defines none.
-    fn add_missing_queues(&mut self) -> Result<(), String> {
+    pub(super) fn add_missing_queues(&mut self) -> Result<(), String> {
         let named: BTreeSet<&str> = self.jobs.iter().map(Job::queue).filter(|name| !name.is_empty()).collect();
         if named.len() > MAX_QUEUES {
             return Err(format!("the jobs name more than {MAX_QUEUES} queues; merge some"));

@@ -5,7 +5,7 @@ use crate::devices::filter::DeviceFilter;
 use crate::nodes::filter::{self, NodeFilter, NodeRejection};
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::PodClass;
-use crate::reason::Reason;
+use crate::reason::{Filter, Reason};
 use crate::state::ClusterState;
 use crate::topology::domains::TopologyCounts;
 use crate::volumes::filter::VolumeFilter;
@@ -44,6 +44,9 @@ impl FilterPipeline {
         if class.node_names.as_ref().is_some_and(Vec::is_empty) {
             return Some(Reason::Contradiction);
         }
+        if let Some(share) = class.gpu_share.as_ref().filter(|share| share.devices == 0) {
+            return Some(Reason::Refused(Filter::NodeAffinity, share.obstacle.clone().unwrap_or_default()));
+        }
         let of_volumes = self.volume_filter.as_ref().and_then(VolumeFilter::refusal);
         of_volumes.or_else(|| self.device_filter.as_ref().and_then(DeviceFilter::refusal)).cloned()
     }
@@ -53,6 +56,7 @@ impl FilterPipeline {
         self.topology.is_empty()
             && self.volume_filter.is_none()
             && self.device_filter.is_none()
+            && class.gpu_share.is_none()
             && class.template.features.is_empty()
     }
 
@@ -82,6 +86,11 @@ impl FilterPipeline {
         }
         if !filter::amounts_on(state, class, id).all(|take| state.ledger.has_room(id, take)) {
             return Some(Rejection::Resources);
+        }
+        if let Some(Err(reason)) =
+            class.gpu_share.as_ref().map(|share| state.shared_gpus.score(&state.ledger, id, share))
+        {
+            return Some(Rejection::Other(reason));
         }
         if let Some(Err(reasons)) = self.volume_filter.as_ref().map(|volume_filter| volume_filter.check(state, id)) {
             return Some(Rejection::Volumes(reasons));

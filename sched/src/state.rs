@@ -15,6 +15,7 @@ use crate::pods::class::PodClass;
 use crate::pods::resources::Resources;
 use crate::queue::ClusterEvents;
 use crate::release::ReleaseRules;
+use crate::shared_gpus::table::SharedGpus;
 use crate::topology::pod_counts::PodCounts;
 use crate::volumes::state::VolumeState;
 
@@ -67,6 +68,7 @@ pub(crate) struct ClusterState {
     pub pod_counts: PodCounts,
     pub volumes: VolumeState,
     pub devices: DeviceInventory,
+    pub shared_gpus: SharedGpus,
     /// The profiles with `GPUPacking`, by index.
     pub packed_profiles: Vec<usize>,
     /// Incremented when a namespace may match selectors differently.
@@ -102,6 +104,7 @@ impl ClusterState {
             pod_counts: PodCounts::default(),
             volumes: VolumeState::default(),
             devices: DeviceInventory::default(),
+            shared_gpus: SharedGpus::default(),
             packed_profiles: Vec::new(),
             namespace_epoch: 0,
             images: Interner::default(),

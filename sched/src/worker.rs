@@ -18,6 +18,7 @@ use crate::topology::domains;
 pub(crate) fn is_rankable(state: &ClusterState, class: &PodClass) -> bool {
     (class.node_names.is_none() || domains::has_pod_constraints(state, class))
         && plugins::max_node_local(class) < MAX_BUCKETS
+        && class.gpu_share.is_none()
         && !state.advice.contains_key(&class.id)
         && !state.packed_profiles.contains(&class.template.profile)
 }
@@ -250,6 +251,8 @@ fn scan_nodes(
         }
         let node = state.node(id);
         let Ok(shape) = node_filter.check(state, class, node) else { return };
+        let shared = class.gpu_share.as_ref().map_or(Ok(0), |share| state.shared_gpus.score(&state.ledger, id, share));
+        let Ok(shared) = shared else { return };
         let Ok(storage) = volume_filter.as_ref().map_or(Ok(None), |filter| filter.score(state, id)) else { return };
         let storage = match advice.map(|advice| advice.score(&node.name)) {
             None => storage,
@@ -265,7 +268,7 @@ fn scan_nodes(
             into.keys.truncate(before);
             return;
         };
-        let node_local = plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
+        let node_local = shared + plugins::node_local(&state.ledger, id, class, node_filter.image_score(class, node));
         into.nodes.push(ScannedNode { id, node_local, devices, storage, ignores_spread: false });
     };
     if let Some(nodes) = nodes {

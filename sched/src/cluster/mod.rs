@@ -8,6 +8,7 @@ mod packing;
 pub mod placed_pods;
 pub mod preemption;
 pub mod reserve;
+mod shared_gpus;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use crate::queue::ClusterEvents;
 use crate::reason::{Diagnosis, Reason};
 use crate::release::ReleaseRules;
 use crate::scoring::plugins::{CustomScoring, NodeScores};
+use crate::shared_gpus::share::GpuNode;
 use crate::state::{ClusterState, NodeSpec};
 use crate::topology::constraints::Labels;
 use crate::topology::domains;
@@ -159,6 +161,7 @@ impl Cluster {
     /// Removes a node. Its pods keep their capacity until they are removed, so that it is accounted for if the node
     /// returns. Returns false if there is no such node.
     pub fn remove_node(&mut self, name: &str) -> bool {
+        self.set_gpu_node(name, GpuNode::default());
         self.state.remove(name)
     }
 
@@ -266,6 +269,9 @@ impl Cluster {
         self.index_pod(id, node);
         if let Some(before) = self.pods.insert(id, PlacedPod { node, class, pod_state, reservations: None }) {
             self.unreserve(&before);
+            if before.node != node {
+                self.release_shared_gpus(id, &before);
+            }
             self.unindex_pod(id, before.node);
             self.state.remove_pod(before.node, &before.class, !before.pod_state.terminating);
         }
@@ -286,6 +292,7 @@ impl Cluster {
             self.preempted.remove(&id);
         }
         self.unreserve(&placed);
+        self.release_shared_gpus(id, &placed);
         self.unindex_pod(id, placed.node);
         self.state.remove_pod(placed.node, &placed.class, !placed.pod_state.terminating);
         Some(placed.node)
@@ -431,6 +438,7 @@ impl Cluster {
     /// Records a pod that was placed but is not bound yet.
     pub(crate) fn assume(&mut self, pod: &Pod, node: NodeId) {
         self.worker.packing.observe(&mut self.state, pod.id, &pod.class, false);
+        self.assign_shared_gpus(pod, node);
         // Reservations are made before the pod counts as a user of its own claims.
         let reservations = pod.class.needs_reservation.then(|| self.reserve(pod, node));
         self.state.count_pod(node, &pod.class, true, 1);

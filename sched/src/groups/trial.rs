@@ -79,6 +79,7 @@ impl Trial<'_> {
             return false;
         }
         self.cluster.state.hide_pod(placed.node, &placed.class, !placed.pod_state.terminating);
+        self.cluster.set_shares_hidden(id, true);
         self.count_claim_user(id, -1);
         true
     }
@@ -89,6 +90,7 @@ impl Trial<'_> {
             && let Some(placed) = self.cluster.pods.get(id)
         {
             self.cluster.state.add_pod(placed.node, &placed.class, !placed.pod_state.terminating);
+            self.cluster.set_shares_hidden(id, false);
             self.count_claim_user(id, 1);
         }
     }

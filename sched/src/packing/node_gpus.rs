@@ -57,7 +57,7 @@ pub(super) fn read(state: &ClusterState, settings: &PackingSettings, node: NodeI
 
     let free = |column| (ledger.capacity(column, node) - ledger.used(column, node)).max(0);
     let mut idle = resources.iter().map(|(_, column)| free(*column)).fold(0, i64::saturating_add);
-    let mut parts = Vec::new();
+    let mut parts: Vec<u16> = state.shared_gpus.free_parts(node).filter(|free| *free > 0).collect();
     for gpu in &devices {
         match gpu.free(state) {
             0 => {}

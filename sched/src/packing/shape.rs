@@ -12,6 +12,7 @@ use crate::packing::fragmentation::{GpuNeed, WHOLE};
 use crate::packing::node_gpus::{self, GpuDevice};
 use crate::packing::settings::PackingSettings;
 use crate::pods::class::PodClass;
+use crate::shared_gpus::share::ShareSize;
 use crate::state::ClusterState;
 
 /// One alternative of a device request.
@@ -29,6 +30,8 @@ pub(super) struct PodShape {
     pub memory: i64,
     /// The extended resources that are GPUs.
     resources: Vec<(Arc<str>, i64)>,
+    /// The part of each shared GPU, and their number.
+    share: Option<(ShareSize, u16)>,
     /// The alternatives of each device request.
     requests: Vec<Vec<DeviceChoice>>,
     /// Hash of the node selector, affinity and tolerations of a pod that may need GPUs.
@@ -74,6 +77,7 @@ impl PodShape {
             milli_cpu: class.demand.milli_cpu,
             memory: class.demand.memory,
             resources,
+            share: class.gpu_share.as_ref().map(|share| (share.size, share.devices)),
             requests,
             constraints: 0,
         };
@@ -91,7 +95,7 @@ impl PodShape {
     }
 
     pub fn may_need_gpus(&self) -> bool {
-        !self.resources.is_empty() || !self.requests.is_empty()
+        !self.resources.is_empty() || self.share.is_some() || !self.requests.is_empty()
     }
 
     pub fn selectors(&self) -> impl Iterator<Item = &Arc<str>> {
@@ -101,6 +105,10 @@ impl PodShape {
     /// Returns the GPUs that the pod takes on a node. The first GPU stands for all of the node, and the largest share
     /// for all of the pod.
     pub fn need_on(&self, state: &ClusterState, settings: &PackingSettings, node: NodeId) -> GpuNeed {
+        if let Some((size, count)) = self.share {
+            let share = state.shared_gpus.thousandths_on(&state.ledger, node, size);
+            return share.map(|share| GpuNeed { count, share }).unwrap_or_default();
+        }
         let is_advertised =
             |name| state.columns.find_extended(name).is_some_and(|column| state.ledger.capacity(column, node) > 0);
         let advertised = self.resources.iter().filter(|(name, _)| is_advertised(name));

@@ -14,6 +14,7 @@ use crate::pods::template::{PodId, PodTemplate};
 use crate::profile::Profile;
 use crate::reason::Filter;
 use crate::scoring::plugins::CustomScoring;
+use crate::shared_gpus::share::GpuShare;
 use crate::topology::pod_terms::PodTerms;
 
 /// A class of pods with equal templates. It belongs to one [`crate::Cluster`]. Keep a reference for as long as a pod of
@@ -37,6 +38,7 @@ pub struct PodClass {
     pub(crate) custom_scoring: Option<Box<CustomScoring>>,
     /// The class uses volumes or claims.
     pub(crate) needs_reservation: bool,
+    pub(crate) gpu_share: Option<Box<GpuShare>>,
     pub(crate) tolerates_cordon: bool,
     /// Whether more than one pod of the class was scheduled.
     requested: AtomicBool,
@@ -117,6 +119,7 @@ impl PodClasses {
             device_backed,
             custom_scoring,
             needs_reservation: template.has_volumes() || template.has_devices(),
+            gpu_share: GpuShare::of(template).map(Box::new),
             tolerates_cordon: tolerates_cordon(&template.tolerations),
             template: template.clone(),
             requested: AtomicBool::new(false),

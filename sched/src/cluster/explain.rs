@@ -59,10 +59,12 @@ impl Cluster {
         if let Some((node, class, pod_state)) = &place {
             // The row survives: a present node keeps its row, and the pod is added back below.
             self.state.hide_pod(*node, class, !pod_state.terminating);
+            self.set_shares_hidden(pod.id, true);
         }
         let explanation = self.explain_now(&pod.class);
         if let Some((node, class, pod_state)) = &place {
             self.state.add_pod(*node, class, !pod_state.terminating);
+            self.set_shares_hidden(pod.id, false);
         }
         self.restore_nominees(hidden);
         explanation

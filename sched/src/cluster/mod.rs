@@ -32,7 +32,7 @@ use crate::queue::ClusterEvents;
 use crate::reason::{Diagnosis, Reason};
 use crate::release::ReleaseRules;
 use crate::scoring::plugins::{CustomScoring, NodeScores};
-use crate::shared_gpus::share::GpuNode;
+use crate::shared_gpus::share::{GpuNode, GpuShare};
 use crate::state::{ClusterState, NodeSpec};
 use crate::topology::constraints::Labels;
 use crate::topology::domains;
@@ -203,6 +203,9 @@ impl Cluster {
     pub fn class(&mut self, template: &Arc<PodTemplate>) -> Arc<PodClass> {
         if self.classes.needs_sweep() {
             self.remove_unused_classes();
+        }
+        if self.state.shared_gpus.column.is_none() && GpuShare::of(template).is_some() {
+            self.enable_shared_gpus();
         }
         let state = &mut self.state;
         let profile = self.profiles.get(template.profile).unwrap_or(&self.profiles[0]);

@@ -12,7 +12,7 @@ use crate::shared_gpus::share::{GpuNode, GpuReservation, GpuShare};
 
 impl Cluster {
     /// Keeps the column of the shared resource from now on.
-    fn enable_shared_gpus(&mut self) {
+    pub(super) fn enable_shared_gpus(&mut self) {
         let state = &mut self.state;
         if state.shared_gpus.column.is_none() {
             let kind = ColumnKind::Extended(GpuShare::RESOURCE.into());
@@ -37,9 +37,9 @@ impl Cluster {
     /// Names the GPUs of a pod after [`Cluster::add_pod`]. They do not change any more while it stays on its node.
     pub fn confirm_shared_gpus(&mut self, id: PodId, names: &[Arc<str>]) {
         let Some(placed) = self.pods.get(id) else { return };
-        let Some(share) = &placed.class.gpu_share else { return };
+        let Some(size) = placed.class.gpu_share.as_ref().map(|share| share.size) else { return };
         let node = placed.node;
-        self.state.shared_gpus.confirm(&self.state.ledger, node, id, share.size, names);
+        self.state.shared_gpus.confirm(&self.state.ledger, node, id, size, names);
         self.state.record_change(node, false);
     }
 

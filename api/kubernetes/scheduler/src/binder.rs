@@ -1,5 +1,7 @@
 //! Requests to the API server: bindings, evictions and status reports.
 
+use std::collections::BTreeMap;
+
 use kelson_objects::core::{PodCondition, PodStatus};
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, PatchKind, timestamp};
 use serde::Serialize;
@@ -25,6 +27,11 @@ struct BindingMeta<'a> {
     namespace: &'a str,
     /// Prevents binding another pod that was created with the same name.
     uid: &'a str,
+    /// The API server copies these to the pod.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<&'a BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    annotations: Option<&'a BTreeMap<&'static str, String>>,
 }
 
 #[derive(Serialize)]
@@ -41,7 +48,13 @@ pub async fn bind(client: &Client, binding: &PodBinding) -> BindingResult {
     let body = BindingBody {
         api_version: "v1",
         kind: "Binding",
-        metadata: BindingMeta { name: &meta.name, namespace: &meta.namespace, uid: &meta.uid },
+        metadata: BindingMeta {
+            name: &meta.name,
+            namespace: &meta.namespace,
+            uid: &meta.uid,
+            labels: binding.gpus.as_ref().map(|gpus| &gpus.labels),
+            annotations: binding.gpus.as_ref().map(|gpus| &gpus.annotations),
+        },
         target: Target { api_version: "v1", kind: "Node", name: &binding.node },
     };
     let answer: Result<IgnoredAny, ApiError> =

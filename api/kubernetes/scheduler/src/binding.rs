@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::devices::view::ResourceClaimView;
 use crate::extenders::questions::Question;
+use crate::gpu_sharing::grant::GpuGrant;
 use crate::view::PodView;
 
 /// Scheduler name of pods without `spec.schedulerName`.
@@ -22,6 +23,8 @@ pub struct PodBinding {
     pub id: PodId,
     pub view: Arc<PodView>,
     pub node: Arc<str>,
+    /// The shared GPUs of the pod, once they are reserved.
+    pub gpus: Option<Arc<GpuGrant>>,
     /// Number of requests without a definite answer.
     pub unanswered: u32,
     /// Number of scheduling attempts, from 1.
@@ -114,6 +117,8 @@ pub enum EvictionCause {
     Group,
     /// The other members of its gang find no nodes.
     PartialGang,
+    /// The reservation of a GPU that it shares has ended.
+    LostGpu,
     /// Its queue has borrowed from that of the preemptor.
     Reclaim,
     /// It ran in the reservation of the preemptor.
@@ -126,12 +131,13 @@ pub enum EvictionCause {
 
 impl EvictionCause {
     /// All results of [`EvictionCause::label`].
-    pub const LABELS: &[&str] = &["backfill", "consolidation", "partial_gang", "preempt", "priority", "reclaim"];
+    pub const LABELS: &[&str] = &["backfill", "consolidation", "lost_gpu", "partial_gang", "preempt", "priority", "reclaim"];
 
     /// Returns the value of the label `cause` in metrics. A cause that KAI has too is named like its action.
     pub fn label(self) -> &'static str {
         match self {
             EvictionCause::Pod | EvictionCause::Group => "priority",
+            EvictionCause::LostGpu => "lost_gpu",
             EvictionCause::PartialGang => "partial_gang",
             EvictionCause::Reclaim => "reclaim",
             EvictionCause::Backfill => "backfill",
@@ -167,6 +173,7 @@ impl Eviction {
             EvictionCause::Backfill => "evicting backfill for the job that holds the reservation",
             EvictionCause::Consolidation => "moving the pod so that a waiting job fits",
             EvictionCause::QueuePriority => "preempting for a higher priority job of the queue",
+            EvictionCause::LostGpu => "evicting a pod whose shared GPU has lost its reservation",
             EvictionCause::PartialGang => "evicting a gang that has too few scheduled pods",
         };
         format!("{}: {why}", self.scheduler)
@@ -182,6 +189,7 @@ impl Eviction {
             EvictionCause::Backfill => format!("Evicted from the reservation of pod {preemptor}"),
             EvictionCause::Consolidation => format!("Moved to make room for pod {preemptor}"),
             EvictionCause::QueuePriority => format!("Preempted by pod {preemptor} of the same queue"),
+            EvictionCause::LostGpu => "Evicted: the reservation pod of the shared GPU has ended".into(),
             EvictionCause::PartialGang => {
                 format!("Evicted: podgroup {preemptor} was below its minimum for too long")
             }

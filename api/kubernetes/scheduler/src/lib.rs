@@ -18,6 +18,7 @@ mod explain;
 mod explain_waits;
 mod extenders;
 mod features;
+mod gpu_sharing;
 mod grouper;
 mod kinds;
 mod metrics;

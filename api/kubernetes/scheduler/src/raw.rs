@@ -157,6 +157,18 @@ pub struct Annotations<'a> {
     pub gpu_fraction: Text<'a>,
     #[serde(rename = "gpu-memory")]
     pub gpu_memory: Text<'a>,
+    #[serde(rename = "gpu-fraction-num-devices")]
+    pub gpu_devices: Text<'a>,
+    #[serde(rename = "gpu-fraction-container-name")]
+    pub gpu_container: Text<'a>,
+    #[serde(rename = "kelson.dev/gpu-groups")]
+    pub gpu_groups: Text<'a>,
+    #[serde(rename = "run.ai/reserve_for_gpu_index")]
+    pub reserved_gpu: Text<'a>,
+    #[serde(rename = "kelson.dev/simulated")]
+    pub simulated: Text<'a>,
+    #[serde(rename = "kwok.x-k8s.io/node")]
+    pub kwok: Text<'a>,
 }
 
 /// An object of any kind, with the parts of its spec and status that are read.
@@ -179,6 +191,7 @@ pub struct PodStatus<'a> {
     pub start_time: Option<Text<'a>>,
     pub nominated_node_name: Text<'a>,
     pub conditions: Vec<Condition<'a>>,
+    pub init_container_statuses: List<core::ContainerStatus>,
     pub resource_claim_statuses: Vec<PodClaim<'a>>,
     pub extended_resource_claim_status: Option<IgnoredAny>,
 }
@@ -233,6 +246,13 @@ pub struct Container<'a> {
     #[serde(deserialize_with = "null_default")]
     pub resources: Requirements<'a>,
     pub ports: Vec<Port<'a>>,
+    pub env: Vec<Variable<'a>>,
+}
+
+#[json_view]
+pub struct Variable<'a> {
+    pub name: Text<'a>,
+    pub value_from: Option<core::EnvVarSource>,
 }
 
 #[json_view]
@@ -309,6 +329,8 @@ pub struct NodeSpec<'a> {
     #[serde(deserialize_with = "null_default")]
     pub unschedulable: bool,
     pub taints: Vec<Taint<'a>>,
+    #[serde(rename = "providerID")]
+    pub provider_id: Text<'a>,
 }
 
 #[json_view]

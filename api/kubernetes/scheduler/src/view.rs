@@ -12,6 +12,7 @@ use serde::{Deserialize, Deserializer};
 
 use crate::convert::{keyed, meta, term, toleration};
 use crate::devices::extended::{self, ContainerResource};
+use crate::gpu_sharing::view::GpuRole;
 use crate::grouper::lineage::Lineage;
 use crate::pod_groups::view::{GroupApi, GroupReference};
 use crate::queues::view::JobTerms;
@@ -19,6 +20,9 @@ use crate::{convert, devices, pod_constraints, raw, volumes};
 
 /// Reason of the condition `DisruptionTarget` of a preempted pod.
 pub const PREEMPTED: &str = "PreemptionByScheduler";
+
+/// Start of the provider ID of most simulated nodes.
+const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
 
 /// Pods of one owner have equal templates.
 static TEMPLATES: LazyLock<Interner<PodTemplate>> = LazyLock::new(Interner::new);
@@ -61,6 +65,7 @@ pub struct PodView {
     pub condition: Option<Box<Condition>>,
     pub template: Arc<PodTemplate>,
     pub terms: Option<Arc<JobTerms>>,
+    pub gpu_role: Option<Arc<GpuRole>>,
     /// Controller of the pod, if default spread constraints use its selector.
     pub owner: Option<Arc<Owner>>,
     pub lineage: Option<Arc<Lineage>>,
@@ -105,6 +110,10 @@ impl PodView {
         let sibling = SIBLINGS.get(&pod.shared, |text| serde_json::from_str(text).ok())?;
         // These templates depend on the name, uid or status of their pod.
         if sibling.template.uid.is_some() || !sibling.template.claims.is_empty() {
+            return None;
+        }
+        // A reservation reports its GPU in the status.
+        if matches!(sibling.gpu_role.as_deref(), Some(GpuRole::Reservation { .. })) {
             return None;
         }
         if pod.node_name.is_empty() || conditions.contains(PREEMPTED) {
@@ -184,6 +193,8 @@ keyed!(NodeView from raw::Node<'_>, NamespaceView from raw::Namespace<'_>, Budge
 pub struct NodeView {
     meta: ObjectMeta,
     pub spec: NodeSpec,
+    /// The node simulator or KWOK plays the node, so no containers run on it.
+    pub is_simulated: bool,
 }
 
 /// A namespace.
@@ -267,6 +278,7 @@ impl From<raw::Pod<'_>> for PodView {
             nominated: None,
             preempted: false,
             condition: None,
+            gpu_role: GpuRole::of(&pod, &template.requests.resources),
             template: TEMPLATES.share(template),
             owner: owner(&pod.metadata),
             terms: JobTerms::of_pod(&pod.metadata, &pod.spec),
@@ -412,7 +424,11 @@ impl From<raw::Node<'_>> for NodeView {
             *amount = if *amount == i64::MAX { 0 } else { *amount };
         }
         allocatable.extended.retain(|(_, amount)| *amount != i64::MAX);
+        let annotations = &node.metadata.annotations;
         NodeView {
+            is_simulated: node.spec.provider_id.starts_with(SIMULATED_PROVIDER)
+                || annotations.simulated == "true"
+                || annotations.kwok == "fake",
             spec: NodeSpec {
                 name: meta.name.clone(),
                 allocatable,

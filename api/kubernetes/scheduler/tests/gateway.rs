@@ -6,6 +6,8 @@ mod devices;
 mod extender_server;
 #[path = "gateway/extenders.rs"]
 mod extenders;
+#[path = "gateway/gpu_sharing.rs"]
+mod gpu_sharing;
 #[path = "gateway/groups.rs"]
 mod groups;
 #[path = "gateway/queues.rs"]

@@ -35,12 +35,13 @@ impl Driver {
             });
         }
         while self.bindings.len() < self.config.bindings_in_flight.max(1)
-            && let Some(mut cycle) = self.binding_queue.pop_front()
+            && let Some(cycle) = self.binding_queue.pop_front()
         {
             if let Some(after) = self.reporting.get_mut(&cycle.binding.id) {
                 after.cycle = Some(cycle);
                 continue;
             }
+            let Some(mut cycle) = self.hand_over_gpus(cycle, now) else { continue };
             let client = self.client.clone();
             let awaited = self.model.is_binding(&cycle.binding);
             if awaited && cycle.next == BindingStep::Volumes {
@@ -173,7 +174,7 @@ impl Driver {
     }
 
     /// Ends a binding cycle whose volumes or devices are not available. The pod is scheduled again.
-    fn reject(&mut self, cycle: BindingCycle, plugin: &str, why: &str, now: u64) {
+    pub(super) fn reject(&mut self, cycle: BindingCycle, plugin: &str, why: &str, now: u64) {
         let outcome = BindingResult::Refused(format!("running PreBind plugin {plugin:?}: {why}"));
         self.metrics.attempted(cycle.binding.profile, Attempt::Error, 1, cycle.began.elapsed());
         self.model.binding_ended(cycle.binding, outcome, now, now);
@@ -198,6 +199,8 @@ impl Driver {
                         .insert((at, self.sequence), BindingCycle { binding: again, began, next: BindingStep::Bind });
                 }
             }
+            TaskResult::GpusReserved(cycle, created) => self.on_gpus_reserved(cycle, created, now),
+            TaskResult::GpuReleased => {}
             TaskResult::Volumes(cycle, written, took) => {
                 let status = if written.is_ok() { "Success" } else { "Error" };
                 self.metrics.point(cycle.binding.profile, "PreBind", status, took);

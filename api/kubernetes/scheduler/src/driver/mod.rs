@@ -3,6 +3,7 @@
 
 mod binding_cycles;
 mod reports;
+mod shared_gpus;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -51,6 +52,10 @@ const DRAIN: Duration = Duration::from_secs(5);
 enum TaskResult {
     /// Result of a binding, its duration, and the claims whose reservation was removed after a failure.
     Binding(BindingCycle, BindingResult, Duration, Vec<Arc<ResourceClaimView>>),
+    /// Result of the creation of reservations for shared GPUs.
+    GpusReserved(BindingCycle, Result<(), ApiError>),
+    /// The deletion of such a reservation has ended.
+    GpuReleased,
     /// Result of the writes to volumes and claims.
     Volumes(BindingCycle, Result<WrittenVolumes, ApiError>, Duration),
     /// Result of the writes to resource claims. The devices stay reserved until the model has processed it.
@@ -370,6 +375,7 @@ impl Driver {
     fn start_tasks(&mut self) {
         let now = self.now();
         self.start_bindings(now);
+        self.delete_unused_reservations(now);
         let max_reports = self.config.reports_in_flight / if self.binding_queue.is_empty() { 1 } else { 8 };
         while self.reports.len() < max_reports.max(1)
             && let Some(report) = self.model.next_report()
@@ -405,7 +411,8 @@ impl Driver {
         }
         let resend = self.retries.first_key_value().map(|((at, _), _)| *at);
         let statuses = self.model.queues.status_due().filter(|_| self.queue_statuses.is_empty());
-        let at = self.model.next_wake().into_iter().chain(resend).chain(statuses).min()?;
+        let deletion = self.model.next_reservation_deletion().filter(|_| self.free_binding_slots() > 0);
+        let at = self.model.next_wake().into_iter().chain(resend).chain(deletion).chain(statuses).min()?;
         let at = self.started + Duration::from_millis(at);
         let has_pass = self.model.ready() == 0 && self.model.may_shorten_backoffs();
         Some(if has_pass { at.min(self.next_backoff_pass) } else { at })

@@ -18,6 +18,7 @@ mod pod_groups;
 mod preemption;
 mod queues;
 mod reports;
+mod shared_gpus;
 mod subgroups;
 mod volumes;
 mod workloads;
@@ -39,6 +40,7 @@ use crate::devices::DeviceObjects;
 use crate::devices::cel::Cel;
 use crate::extenders::lanes::Lanes;
 use crate::features::Features;
+use crate::gpu_sharing::state::GpuSharing;
 use crate::grouper::lineage::Verdict;
 use crate::metrics::{Metrics, Sizes};
 use crate::model::device_waits::DeviceWaits;
@@ -128,6 +130,7 @@ pub struct Model {
     pub(super) default_spread: DefaultSpread,
     pub(super) pod_groups: PodGroups,
     pub(super) queues: QueueState,
+    pub(super) gpu_sharing: GpuSharing,
     pub(super) lanes: Lanes,
     pub(super) volume_binder: VolumeBinder,
     pub(super) devices: DeviceObjects,
@@ -189,6 +192,7 @@ impl Model {
             has_changed_budget: false,
             default_spread: DefaultSpread::default(),
             pod_groups: PodGroups::default(),
+            gpu_sharing: GpuSharing::default(),
             lanes: Lanes::default(),
             volume_binder: VolumeBinder::default(),
             devices: DeviceObjects::default(),
@@ -200,10 +204,11 @@ impl Model {
     /// Applies an update of a node.
     pub fn node_changed(&mut self, delta: &Delta<NodeView>, now: u64) {
         self.node_of_queues_changed(delta);
+        self.count_gpu_node(delta);
         self.wake_for_extenders(now);
         match &delta.new {
             Some(node) => {
-                let events = self.cluster.upsert_node(&node.spec);
+                let events = self.upsert_node(node);
                 let what = if events.intersects(ClusterEvents::NODE_ADDED) { "NodeAdd" } else { "NodeUpdate" };
                 self.storage_of_node_changed(&node.spec.name, events);
                 self.wake_pods(what, events, now);
@@ -219,6 +224,7 @@ impl Model {
 
     /// Applies an update of a pod.
     pub fn pod_changed(&mut self, delta: &Delta<PodView>, now: u64) {
+        self.reservation_changed(delta, now);
         self.track_departure(delta, now);
         let uid = |side: &Option<Arc<PodView>>| side.as_ref().map(|view| view.meta().uid.clone());
         if let Some(old) = uid(&delta.old).filter(|old| uid(&delta.new).as_ref() != Some(old)) {
@@ -246,6 +252,7 @@ impl Model {
             self.delete_pod(uid, now);
             return;
         }
+        let view = &self.with_shared_gpus(view);
         let tracked = self.by_uid.get(uid).copied();
         let id = tracked.unwrap_or_else(|| {
             let id = self.new_id();
@@ -296,6 +303,7 @@ impl Model {
             let template = profile_template.unwrap_or_else(|| view.template.clone());
             let before = self.cluster.placed(id);
             let node = self.cluster.add_pod(id, &view.node_name, &template, view.state());
+            self.confirm_shared_gpus(id, view);
             if view.preempted {
                 self.cluster.mark_preempted(id);
             }
@@ -553,6 +561,7 @@ impl Model {
             id,
             view: tracked.view.clone(),
             node: self.cluster.node_name(node).clone(),
+            gpus: None,
             unanswered: 0,
             attempts: tracked.attempts,
             since: tracked.since.unwrap_or_default(),

@@ -6,8 +6,6 @@ use kelson_sched::queues::{Defect, MAX_DEPTH, Wait};
 pub const WAITING_FOR_QUEUE: &str = "WaitingForQueue";
 /// Names of the resources in the spec of a Queue.
 pub const RESOURCE_NAMES: [&str; 3] = ["gpu", "cpu", "memory"];
-pub const SHARED_GPU: &str =
-    "the annotations gpu-fraction and gpu-memory are not supported: request a shared device with a ResourceClaim";
 
 /// Returns a reason for conditions, and a message.
 pub fn describe(queue: &str, wait: &Wait) -> (&'static str, String) {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kelson_sched::queues::Rules;
 
 use crate::configuration::fields::Fields;
+use crate::gpu_sharing::settings::SharingSettings;
 
 /// Most names in `gpuResources`.
 const MAX_RESOURCES: usize = 64;
@@ -20,6 +21,8 @@ pub struct QueueSettings {
     pub rules: Rules,
     /// The pods of a gang that stays below its minimum are evicted.
     pub evicts_stale_gangs: bool,
+    /// Without it, only simulated nodes take fractions of GPUs.
+    pub gpu_sharing: Option<SharingSettings>,
 }
 
 impl QueueSettings {
@@ -52,6 +55,7 @@ impl QueueSettings {
             gpu_resources,
             rules,
             evicts_stale_gangs: has("stalegangeviction"),
+            gpu_sharing: SharingSettings::read(args.object("gpuSharing")),
         }
     }
 

@@ -9,6 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::devices::DeviceObjects;
 use crate::devices::extended::CLASS_PREFIX;
+use crate::gpu_sharing::nodes::mig_size;
 use crate::queues::gpus::{GpuSizes, WHOLE, is_gpu};
 use crate::queues::settings::QueueSettings;
 use crate::queues::status::QueueStatus;
@@ -70,12 +71,17 @@ impl QueueState {
     }
 
     pub fn amounts(&self, resources: &Resources, devices: &DeviceObjects) -> Amounts {
-        let counts = |name: &str| {
-            let class = name.strip_prefix(CLASS_PREFIX).or_else(|| Some(&**devices.class_of_resource(name)?));
-            self.gpu_resources.iter().any(|listed| listed == name) || class.is_some_and(is_gpu)
-        };
-        let gpus = resources.extended.iter().filter(|(name, _)| counts(name)).map(|(_, count)| i128::from(*count));
+        let gpus = resources.extended.iter().map(|(name, count)| self.gpus_in(name, devices) * i128::from(*count));
         Amounts([WHOLE * gpus.sum::<i128>(), resources.milli_cpu.into(), resources.memory.into()])
+    }
+
+    /// Returns the GPUs that one unit of an extended resource counts as.
+    fn gpus_in(&self, name: &str, devices: &DeviceObjects) -> i128 {
+        if self.gpu_resources.iter().any(|listed| listed == name) {
+            return 1;
+        }
+        let class = name.strip_prefix(CLASS_PREFIX).or_else(|| Some(&**devices.class_of_resource(name)?));
+        mig_size(name).map_or(class.is_some_and(is_gpu).into(), i128::from)
     }
 
     pub fn set_outsider(&mut self, id: PodId, placed: Option<(Arc<str>, Amounts)>) {

@@ -23,8 +23,6 @@ pub struct JobTerms {
     pub is_preemptible: Option<bool>,
     /// `activeDeadlineSeconds`, in milliseconds.
     pub deadline: Option<u64>,
-    /// The pod asks for a part of a GPU by KAI's annotations.
-    pub shares_gpu: bool,
 }
 
 impl JobTerms {
@@ -54,8 +52,7 @@ impl JobTerms {
     /// Returns `None` for a pod that says nothing.
     pub fn of_pod(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>) -> Option<Arc<JobTerms>> {
         let of_spec = JobTerms::new([None, Some(&spec.priority_class_name), None]);
-        let mut terms = JobTerms::of_labels(meta, spec.active_deadline_seconds).or(&of_spec);
-        terms.shares_gpu = !meta.annotations.gpu_fraction.is_empty() || !meta.annotations.gpu_memory.is_empty();
+        let terms = JobTerms::of_labels(meta, spec.active_deadline_seconds).or(&of_spec);
         (terms != JobTerms::default()).then(|| Arc::new(terms))
     }
 
@@ -66,7 +63,6 @@ impl JobTerms {
             priority_class: self.priority_class.or_else(|| other.priority_class.clone()),
             is_preemptible: self.is_preemptible.or(other.is_preemptible),
             deadline: self.deadline.into_iter().chain(other.deadline).min(),
-            shares_gpu: self.shares_gpu || other.shares_gpu,
         }
     }
 }

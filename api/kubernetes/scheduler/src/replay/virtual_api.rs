@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::binding::PodBinding;
 use crate::devices::Key;
 use crate::devices::view::ResourceClaimView;
+use crate::gpu_sharing::state::Handover;
 use crate::model::Model;
 use crate::replay::objects::view;
 use crate::view::PodView;
@@ -53,11 +54,15 @@ fn key_of(claim: &ResourceClaimView) -> Key {
 impl VirtualApi {
     pub fn new(mut model: Model) -> VirtualApi {
         model.queues.epoch = EPOCH;
+        model.gpu_sharing.is_virtual = true;
         VirtualApi { model, now: 0, pods: FxHashMap::default(), claims: FxHashMap::default() }
     }
 
     /// Activates pods as the driver does before each batch.
     pub fn has_ready_pods(&mut self) -> bool {
+        for reservation in self.model.reservations_to_delete(usize::MAX, self.now) {
+            self.delete_pod(&reservation.uid);
+        }
         self.model.wake(self.now);
         if self.model.ready() == 0 && self.model.may_shorten_backoffs() {
             self.model.shorten_backoffs();
@@ -113,6 +118,11 @@ impl VirtualApi {
         // A bound pod does not change any more, so its object is not kept.
         let mut object = std::mem::take(&mut pod.object);
         object.spec_mut().set_node_name(&*binding.node);
+        if let Some(Handover::Ready(grant)) = self.model.gpu_handover(binding) {
+            let metadata = object.metadata_mut();
+            grant.labels.iter().for_each(|(key, value)| metadata.labels_mut().insert(key, value.as_str()));
+            grant.annotations.iter().for_each(|(key, value)| metadata.annotations_mut().insert(*key, value.as_str()));
+        }
         object.status_mut().set_phase("Running");
         object.status_mut().set_start_time(date(self.now));
         let old = std::mem::replace(&mut pod.view, view(object.json())?);

@@ -4,15 +4,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use kelson_sched::queues::{Amounts, GPU, JobSpec, Member, Stage};
-use kelson_sched::{FilterSet, Pod, PodId, PodResourceClaim, PodTemplate, ResourceClaim};
+use kelson_sched::{Pod, PodId, PodResourceClaim, PodTemplate, ResourceClaim};
 use kelson_wire::kube::{Keyed, timestamp};
 
 use crate::binding::BatchResult;
 use crate::devices::view::claim_name;
 use crate::model::subgroups::role_of;
-use crate::model::{Model, PodStage, SCHEDULER_ERROR};
+use crate::model::{Model, PodStage};
 use crate::pod_groups::Group;
-use crate::queues::messages::SHARED_GPU;
 use crate::queues::settings::QueueSettings;
 use crate::queues::view::JobTerms;
 use crate::view::{OwnerKind, PodView};
@@ -110,12 +109,7 @@ impl Model {
         };
         for pod in pods {
             let Some(view) = self.pods.get(&pod.id).map(|tracked| tracked.view.clone()) else { continue };
-            if view.terms.as_ref().is_some_and(|terms| terms.shares_gpu) {
-                self.report(pod.id, SCHEDULER_ERROR, &SHARED_GPU.into(), None);
-                self.queue.reject(job, FilterSet::default(), now);
-            } else {
-                self.set_member(pod, &view, job, &spec, Stage::Waiting, now);
-            }
+            self.set_member(pod, &view, job, &spec, Stage::Waiting, now);
         }
         true
     }
@@ -203,7 +197,7 @@ impl Model {
     }
 
     fn set_member(&mut self, pod: Pod, view: &PodView, job: PodId, spec: &JobSpec, stage: Stage, now: u64) {
-        let mut member = Member::new(pod, job, self.queue_request(view));
+        let mut member = Member::new(self.confined(pod), job, self.queue_request(view));
         if stage == Stage::Waiting {
             member.shape = self.shape(&member.pod);
             // The queues keep room for their jobs themselves.
@@ -232,6 +226,7 @@ impl Model {
 
     fn queue_request(&self, view: &PodView) -> Amounts {
         let mut request = self.queues.amounts(&view.template.requests.resources, &self.devices);
+        request.0[GPU] += self.shared_gpu_request(view);
         for claim in self.claims_in(&view.template).flatten() {
             request.0[GPU] += self.queues.gpu_sizes.of_claim(claim);
         }

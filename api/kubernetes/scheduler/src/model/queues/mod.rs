@@ -1,6 +1,7 @@
 //! Queues in the model. A pod passes the scheduling queue once, for its backoff and the checks of its group. Its entry
 //! then stays in flight while the queues of the core decide.
 
+mod confinement;
 mod decisions;
 mod members;
 mod objects;

@@ -179,14 +179,11 @@ fn gated_pods_and_pods_outside_of_queues_have_no_share() {
     let mut world = World::new(4);
     let mut gated = pod("gated", "a", 1);
     gated["spec"]["schedulingGates"] = json!([{"name": "kueue.x-k8s.io/admission"}]);
-    let mut fraction = pod("fraction", "a", 0);
-    fraction["metadata"]["annotations"] = json!({"gpu-fraction": "0.5"});
-    [gated, fraction, pod("outside", "", 3), pod("lost", "c", 1), pod("large", "b", 2)]
+    [gated, pod("outside", "", 3), pod("lost", "c", 1), pod("large", "b", 2)]
         .into_iter()
         .for_each(|pod| world.add(pod));
     assert_eq!(world.settle(), "outside");
     assert_eq!(&*world.messages["lost"], "queue c: the queue does not exist; create it.");
-    assert!(world.messages["fraction"].contains("not supported"));
     assert!(world.messages["large"].ends_with("1 Insufficient nvidia.com/gpu."));
     assert_eq!(world.status("a").requested["nvidia.com/gpu"], "0");
     assert_eq!(world.status("b").fair_share["nvidia.com/gpu"], "2");

@@ -131,7 +131,8 @@ pub enum EvictionCause {
 
 impl EvictionCause {
     /// All results of [`EvictionCause::label`].
-    pub const LABELS: &[&str] = &["backfill", "consolidation", "lost_gpu", "partial_gang", "preempt", "priority", "reclaim"];
+    pub const LABELS: &[&str] =
+        &["backfill", "consolidation", "lost_gpu", "partial_gang", "preempt", "priority", "reclaim"];
 
     /// Returns the value of the label `cause` in metrics. A cause that KAI has too is named like its action.
     pub fn label(self) -> &'static str {

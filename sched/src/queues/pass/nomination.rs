@@ -159,6 +159,7 @@ impl Pass<'_> {
             // The devices of a victim are released some time after its end.
             let may_clear = excess.is_some()
                 || nodes.iter().any(is_draining)
+                || nodes.iter().any(|node| self.cluster.is_releasing_gpus(*node))
                 || unit.pods.iter().any(|pod| pod.class.template.has_devices());
             if may_clear && self.now < since + NOMINATION_TIMEOUT {
                 self.nominated_nodes.extend(nodes);

@@ -15,6 +15,7 @@ use kelson_wire::kube::{ObjectMeta, timestamp};
 use crate::convert::{self, keyed, terms, texts};
 use crate::devices::readiness::Readiness;
 use crate::devices::{capacity, extended};
+use crate::queues::view::QUEUE_LABEL;
 use crate::raw::{Meta, PodSpec, PodStatus, shared};
 
 /// Finalizer of allocated claims. It delays their deletion until the devices are deallocated.
@@ -31,6 +32,8 @@ pub struct ResourceClaimView {
     /// Tolerations by full name of the request or subrequest.
     pub tolerations: Vec<(Arc<str>, List<resource::DeviceToleration>)>,
     pub readiness: Readiness,
+    /// The only queue whose pods may use the GPUs of the claim.
+    pub queue: Option<Arc<str>>,
     /// A scheduler created the claim for the extended resources of its owner.
     is_extended: bool,
 }
@@ -167,6 +170,7 @@ impl From<resource::ResourceClaim> for ResourceClaimView {
         }
 
         ResourceClaimView {
+            queue: metadata.labels().get(QUEUE_LABEL).filter(|name| !name.is_empty()).map(Into::into),
             claim,
             readiness: Readiness::of(status),
             reserved_for: status.reserved_for().clone(),

@@ -43,7 +43,7 @@ pub struct GpuSharing {
     pub ended: BTreeSet<GpuKey>,
     /// Number of nodes by the mebibytes of their GPUs.
     pub memories: Census<u32>,
-    /// Number of nodes by the label of their restriction.
+    /// Number of nodes with each label that keeps some pods off them: that of a restriction by MIG, or of a pool.
     pub restrictions: Census<&'static str>,
 }
 

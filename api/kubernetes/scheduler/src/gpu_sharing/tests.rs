@@ -11,6 +11,7 @@ use crate::model::Model;
 use crate::settings::Settings;
 
 const GPU: &str = "nvidia.com/gpu";
+const POOL: &str = "kai.scheduler/node-pool";
 const MIG: &str = "nvidia.com/mig-3g.40gb";
 
 fn view<T: Keyed>(object: &Value) -> Option<Arc<T>> {
@@ -65,8 +66,12 @@ impl World {
     }
 
     fn queue(&mut self, name: &str, quota: f64, limit: f64) {
+        self.labelled_queue(name, json!({}), quota, limit);
+    }
+
+    fn labelled_queue(&mut self, name: &str, labels: Value, quota: f64, limit: f64) {
         let spec = json!({"resources": {"gpu": {"quota": quota, "limit": limit}}});
-        let queue = json!({"metadata": {"name": name, "uid": name}, "spec": spec});
+        let queue = json!({"metadata": {"name": name, "uid": name, "labels": labels}, "spec": spec});
         self.model.queue_changed(&Delta { old: None, new: view(&queue) });
         self.queues.push(queue);
     }
@@ -201,8 +206,43 @@ fn an_invalid_request_waits_with_the_reason() {
     }
 }
 
+#[test]
+fn a_pod_waits_if_it_names_another_pool_than_its_queue() {
+    let mut world = World::new();
+    world.node("n", json!({POOL: "h100"}), json!({GPU: 1}));
+    world.queue("a", 1.0, -1.0);
+    let mut pod = whole("a1", GPU, 1);
+    pod["metadata"]["labels"][POOL] = "h100".into();
+    world.put(pod);
+    assert_eq!(world.settle(), "");
+    assert!(world.messages["a1"].starts_with("queue a: the queue is not in the node pool h100"));
+    world.labelled_queue("a", json!({POOL: "h100"}), 1.0, -1.0);
+    assert_eq!(world.settle(), "a1");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
+
+    /// Each pool has 4 GPUs, and two queues with a quota of 2. The pool of `a` and `b` has no name.
+    #[test]
+    fn queues_share_the_nodes_of_their_pool_and_no_others(arrivals in prop::collection::vec("[a-d]", 1..20)) {
+        let mut world = World::new();
+        for (node, labels, queues) in [("plain", json!({}), ["a", "b"]), ("pooled", json!({POOL: "p"}), ["c", "d"])] {
+            queues.into_iter().for_each(|queue| world.labelled_queue(queue, labels.clone(), 2.0, -1.0));
+            world.node(node, labels, json!({GPU: 4}));
+        }
+        for (at, queue) in arrivals.iter().enumerate() {
+            world.put(whole(&format!("{queue}{at}"), GPU, 1));
+            world.settle();
+        }
+        for (node, queues) in [("plain", ["a", "b"]), ("pooled", ["c", "d"])] {
+            let demands = queues.map(|queue| arrivals.iter().filter(|name| *name == queue).count());
+            let on_node = Vec::from_iter(world.pods.iter().filter(|(_, pod)| pod["spec"]["nodeName"] == node));
+            let running = queues.map(|queue| on_node.iter().filter(|(name, _)| name.starts_with(queue)).count());
+            prop_assert_eq!([on_node.len(), running[0] + running[1]], [(demands[0] + demands[1]).min(4); 2]);
+            prop_assert!(running[0] >= demands[0].min(2) && running[1] >= demands[1].min(2));
+        }
+    }
 
     /// A request of 10 tenths is a whole GPU.
     #[test]

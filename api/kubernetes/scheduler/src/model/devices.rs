@@ -133,7 +133,7 @@ impl Model {
 
     /// Applies an update of a ResourceSlice.
     pub fn resource_slice_changed(&mut self, delta: &Delta<ResourceSliceView>, now: u64) {
-        self.queues.capacity = None;
+        self.queues.is_capacity_stale = true;
         let name = &delta.latest().meta().name;
         set_entry(&mut self.devices.slices, name, delta.new.clone());
         let slice = delta.new.as_ref().map(|view| self.effective_slice(view));

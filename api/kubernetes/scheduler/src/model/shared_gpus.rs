@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kelson_sched::{ClusterEvents, GpuReservation, GpuShare, PodId, PodTemplate, ShareSize};
+use kelson_sched::{ClusterEvents, GpuReservation, GpuShare, NodeSpec, PodId, PodTemplate, ShareSize};
 use kelson_wire::kube::{Delta, Keyed, ObjectMeta};
 
 use crate::binding::{EvictionCause, PodBinding};
@@ -13,6 +13,7 @@ use crate::gpu_sharing::state::{GpuKey, Handover, Reservation};
 use crate::gpu_sharing::view::GpuRole;
 use crate::gpu_sharing::{nodes, reservation};
 use crate::model::Model;
+use crate::queues::view::POOL_LABEL;
 use crate::view::{NodeView, PodView};
 
 const NOT_CONFIGURED: &str =
@@ -61,7 +62,9 @@ impl Model {
         }
         let old = delta.old.as_ref().map(|view| &view.spec);
         let new = delta.new.as_ref().map(|view| &view.spec);
+        let pooled = |node: &NodeSpec| nodes::label(node, POOL_LABEL).map(|_| POOL_LABEL);
         let state = &mut self.gpu_sharing;
+        self.queues.have_all_changed |= state.restrictions.replace(old.and_then(pooled), new.and_then(pooled));
         self.queues.have_all_changed |=
             state.memories.replace(old.and_then(nodes::memory), new.and_then(nodes::memory))
                 | state.restrictions.replace(old.and_then(nodes::restriction), new.and_then(nodes::restriction));

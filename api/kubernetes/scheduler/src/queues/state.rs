@@ -15,6 +15,9 @@ use crate::queues::settings::QueueSettings;
 use crate::queues::status::QueueStatus;
 use crate::queues::view::JobTerms;
 
+/// The name of a node pool. `None` stands for the nodes and queues without one.
+pub type Pool = Option<Arc<str>>;
+
 #[derive(Debug, Default)]
 pub struct QueueState {
     /// If false, all other fields stay empty.
@@ -38,14 +41,15 @@ pub struct QueueState {
     pub failed_evictions: BTreeMap<PodId, u64>,
     pub partial_gangs: BTreeSet<PodId>,
 
-    /// Allocatable amounts of the nodes that take pods.
-    pub nodes: FxHashMap<Arc<str>, Amounts>,
-    /// Their sum with the devices. `None` after a change.
-    pub capacity: Option<Amounts>,
+    /// Pools and allocatable amounts of the nodes that take pods.
+    pub nodes: FxHashMap<Arc<str>, (Pool, Amounts)>,
+    /// Their sums with the devices, without what `outsiders` take.
+    capacities: BTreeMap<Pool, Amounts>,
+    /// The nodes or their devices have changed since they were summed up.
+    pub is_capacity_stale: bool,
     pub gpu_sizes: GpuSizes,
-    /// Nodes and requests of the placed pods outside of queues, and the sum for those on `nodes`.
+    /// Nodes and requests of the placed pods outside of queues.
     outsiders: FxHashMap<PodId, (Arc<str>, Amounts)>,
-    pub outside: Amounts,
 
     /// The status that each existing queue was last given.
     pub statuses: BTreeMap<Arc<str>, QueueStatus>,
@@ -85,29 +89,53 @@ impl QueueState {
     }
 
     pub fn set_outsider(&mut self, id: PodId, placed: Option<(Arc<str>, Amounts)>) {
-        let counted = |(node, request): &(Arc<str>, Amounts)| self.nodes.contains_key(node).then_some(*request);
-        self.outside -= self.outsiders.remove(&id).as_ref().and_then(counted).unwrap_or_default();
-        self.outside += placed.as_ref().and_then(counted).unwrap_or_default();
-        self.outsiders.extend(placed.map(|placed| (id, placed)));
+        if let Some((node, request)) = self.outsiders.remove(&id) {
+            self.add_capacity(&node, request);
+        }
+        if let Some((node, request)) = placed {
+            self.add_capacity(&node, Amounts::default() - request);
+            self.outsiders.insert(id, (node, request));
+        }
     }
 
-    /// Returns what the nodes and their devices provide.
-    pub fn update_capacity(&mut self, devices: &DeviceObjects) -> Amounts {
-        *self.capacity.get_or_insert_with(|| {
-            let (sizes, by_node) = GpuSizes::of(devices.slices.values().map(|view| &view.slice));
-            self.have_all_changed |= sizes != self.gpu_sizes;
-            self.gpu_sizes = sizes;
-            let counted = self.outsiders.values().filter(|(node, _)| self.nodes.contains_key(node));
-            self.outside = counted.fold(Amounts::default(), |sum, (_, request)| sum + *request);
-            self.is_status_stale = true;
-            let gpus = |node: &str| by_node.get(node).copied().unwrap_or(0);
-            let mut sum = Amounts([gpus(""), 0, 0]);
-            for (name, node) in &self.nodes {
-                // A node can offer the same GPUs in both ways.
-                sum += *node + Amounts([(gpus(name) - node.0[GPU]).max(0), 0, 0]);
+    /// Changes what the pool of a node has for queues, if that node takes pods.
+    fn add_capacity(&mut self, node: &str, amounts: Amounts) {
+        if let Some((pool, _)) = self.nodes.get(node) {
+            *self.capacities.entry(pool.clone()).or_default() += amounts;
+        }
+    }
+
+    /// Sums up what the nodes and their devices provide, if they have changed.
+    pub fn update_capacities(&mut self, devices: &DeviceObjects) {
+        if !std::mem::take(&mut self.is_capacity_stale) {
+            return;
+        }
+        let (sizes, by_node) = GpuSizes::of(devices.slices.values().map(|view| &view.slice));
+        self.have_all_changed |= sizes != self.gpu_sizes;
+        self.gpu_sizes = sizes;
+        self.is_status_stale = true;
+
+        let gpus = |node: &str| by_node.get(node).copied().unwrap_or(0);
+        self.capacities.values_mut().for_each(|capacity| *capacity = Amounts::default());
+        self.capacities.insert(None, Amounts([gpus(""), 0, 0]));
+        for (name, (pool, node)) in &self.nodes {
+            // A node can offer the same GPUs in both ways.
+            let further = Amounts([(gpus(name) - node.0[GPU]).max(0), 0, 0]);
+            *self.capacities.entry(pool.clone()).or_default() += *node + further;
+        }
+        for (node, request) in self.outsiders.values() {
+            if let Some((pool, _)) = self.nodes.get(node) {
+                *self.capacities.entry(pool.clone()).or_default() -= *request;
             }
-            sum
-        })
+        }
+    }
+
+    /// Passes the capacities to the core, and forgets the pools that have none.
+    pub fn publish_capacities(&mut self) {
+        self.capacities.retain(|pool, capacity| {
+            self.core.set_pool_capacity(pool.as_ref(), *capacity);
+            *capacity != Amounts::default()
+        });
     }
 
     /// Returns the model's time at which the core has something to do, unless it has already.

@@ -13,12 +13,15 @@ use crate::{convert, raw};
 
 /// Amounts of the core in one unit of the API: a GPU, a thousandth of a CPU, a megabyte.
 const UNITS: [f64; 3] = [1e3, 1.0, 1e6];
+pub const QUEUE_LABEL: &str = "kai.scheduler/queue";
+pub const POOL_LABEL: &str = "kai.scheduler/node-pool";
 const DEFAULT_PRIORITY: i32 = 100;
 
 /// What one object says about a job. Of several objects, the first that sets a field decides.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JobTerms {
     pub queue: Option<Arc<str>>,
+    pub pool: Option<Arc<str>>,
     pub priority_class: Option<Arc<str>>,
     pub is_preemptible: Option<bool>,
     /// `activeDeadlineSeconds`, in milliseconds.
@@ -44,9 +47,12 @@ impl JobTerms {
 
     pub fn of_labels(meta: &raw::Meta<'_>, deadline_seconds: Option<i64>) -> JobTerms {
         let label = |key: &str| meta.labels.0.iter().find(|(have, _)| *have == key).map(|(_, value)| value.as_str());
-        let terms =
-            JobTerms::new(["kai.scheduler/queue", "priorityClassName", "kai.scheduler/preemptibility"].map(label));
-        JobTerms { deadline: deadline_seconds.map(|seconds| seconds.unsigned_abs().saturating_mul(1000)), ..terms }
+        let terms = JobTerms::new([QUEUE_LABEL, "priorityClassName", "kai.scheduler/preemptibility"].map(label));
+        JobTerms {
+            pool: pool_of(meta),
+            deadline: deadline_seconds.map(|seconds| seconds.unsigned_abs().saturating_mul(1000)),
+            ..terms
+        }
     }
 
     /// Returns `None` for a pod that says nothing.
@@ -60,11 +66,17 @@ impl JobTerms {
     pub fn or(self, other: &JobTerms) -> JobTerms {
         JobTerms {
             queue: self.queue.or_else(|| other.queue.clone()),
+            pool: self.pool.or_else(|| other.pool.clone()),
             priority_class: self.priority_class.or_else(|| other.priority_class.clone()),
             is_preemptible: self.is_preemptible.or(other.is_preemptible),
             deadline: self.deadline.into_iter().chain(other.deadline).min(),
         }
     }
+}
+
+fn pool_of(meta: &raw::Meta<'_>) -> Option<Arc<str>> {
+    let (_, name) = meta.labels.0.iter().find(|(key, name)| *key == POOL_LABEL && !name.is_empty())?;
+    Some(raw::shared(name))
 }
 
 /// A Queue of `scheduling.run.ai/v2`.
@@ -140,6 +152,7 @@ impl From<raw::Object<'_, RawQueue, serde_json::Value>> for QueueView {
 
         let mut spec = QueueSpec::default();
         spec.parent = Some(&*raw.spec.parent_queue).filter(|name| !name.is_empty()).map(Into::into);
+        spec.pool = pool_of(&raw.metadata);
         spec.quota = Amounts(RESOURCES.map(|at| scaled(resources[at].quota * UNITS[at])));
         spec.limit = Amounts(RESOURCES.map(|at| scaled(resources[at].limit * UNITS[at])));
         spec.weight = Amounts(resources.map(|one| scaled(one.over_quota_weight.max(0.0) * 1e6)));

@@ -260,6 +260,7 @@ impl Objects {
 
     /// Gives all objects but pods and their claims to a scheduler.
     pub fn add_to(&self, model: &mut Model) -> Result<(), String> {
+        model.gpu_sharing.is_virtual = true;
         for (gvr, apply) in FIXED_KINDS {
             for object in self.of(gvr) {
                 apply(model, [None, Some(&object.to_string())], 0).map_err(|error| invalid(object, &error))?;

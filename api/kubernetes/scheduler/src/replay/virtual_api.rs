@@ -54,7 +54,6 @@ fn key_of(claim: &ResourceClaimView) -> Key {
 impl VirtualApi {
     pub fn new(mut model: Model) -> VirtualApi {
         model.queues.epoch = EPOCH;
-        model.gpu_sharing.is_virtual = true;
         VirtualApi { model, now: 0, pods: FxHashMap::default(), claims: FxHashMap::default() }
     }
 

@@ -8,6 +8,7 @@ use rustc_hash::FxHashMap;
 
 use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
 use crate::model::Model;
+use crate::model::queues::confinement::refusal;
 use crate::pod_groups::status::SCHEDULED;
 use crate::queues::messages::{WAITING_FOR_QUEUE, describe};
 
@@ -74,6 +75,11 @@ impl Model {
 
         for id in self.queues.core.pending(job).collect::<Vec<_>>() {
             let Some(member) = self.queues.core.member(id).cloned() else { continue };
+            if let Some(message) = refusal(&member.pod) {
+                self.report(id, WAITING_FOR_QUEUE, &message, None);
+                batch.count_unschedulable(Some(member.pod.class.template().profile));
+                continue;
+            }
             let mut message = why.clone();
             if lacks_room {
                 let diagnosis =

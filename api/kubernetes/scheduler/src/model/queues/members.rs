@@ -9,6 +9,7 @@ use kelson_wire::kube::{Keyed, timestamp};
 
 use crate::binding::BatchResult;
 use crate::devices::view::claim_name;
+use crate::model::queues::confinement::refusal;
 use crate::model::subgroups::role_of;
 use crate::model::{Model, PodStage};
 use crate::pod_groups::Group;
@@ -125,7 +126,7 @@ impl Model {
             return;
         }
         let queues = &mut self.queues;
-        let capacity = queues.update_capacity(&self.devices);
+        queues.update_capacities(&self.devices);
         if std::mem::take(&mut queues.have_all_changed) {
             queues.changed.extend(self.pods.keys());
         }
@@ -141,7 +142,7 @@ impl Model {
             self.update_member(id, now);
         }
         let queues = &mut self.queues;
-        queues.core.set_capacity(capacity - queues.outside);
+        queues.publish_capacities();
         queues.is_due = queues.core.next_wake().is_some_and(|at| at <= queues.epoch + now);
     }
 
@@ -197,8 +198,13 @@ impl Model {
     }
 
     fn set_member(&mut self, pod: Pod, view: &PodView, job: PodId, spec: &JobSpec, stage: Stage, now: u64) {
-        let mut member = Member::new(self.confined(pod), job, self.queue_request(view));
+        let named_pool = self.job_terms(view, self.pod_groups.get(job)).pool;
+        let pod = self.confined(pod, &spec.queue, named_pool.as_ref());
+        let mut member = Member::new(pod, job, self.queue_request(view));
         if stage == Stage::Waiting {
+            if refusal(&member.pod).is_some() {
+                member.request = Amounts::default();
+            }
             member.shape = self.shape(&member.pod);
             // The queues keep room for their jobs themselves.
             if !self.queues.core.member(member.pod.id).is_some_and(|known| matches!(known.stage, Stage::Nominated(_))) {

@@ -8,11 +8,12 @@ use kelson_sched::{NodeSpec, PodId, PodResourceClaim};
 use kelson_wire::kube::{Delta, Keyed, timestamp};
 
 use crate::devices::view::ResourceClaimView;
+use crate::gpu_sharing::nodes::label;
 use crate::model::Model;
 use crate::model::queues::members::millis;
 use crate::queues::messages::describe;
 use crate::queues::status::QueueStatus;
-use crate::queues::view::{JobView, PriorityClassView, QueueView};
+use crate::queues::view::{JobView, POOL_LABEL, PriorityClassView, QueueView};
 use crate::view::NodeView;
 
 /// Least milliseconds between two rounds of status writes, and for each write of a round.
@@ -24,6 +25,8 @@ impl Model {
     pub fn queue_changed(&mut self, delta: &Delta<QueueView>) {
         let view = delta.latest();
         let name = &view.meta().name;
+        let pool = |side: &Option<Arc<QueueView>>| side.as_ref().map(|view| view.spec.pool.clone());
+        self.queues.have_all_changed |= pool(&delta.old) != pool(&delta.new);
         let mut spec = view.spec.clone();
         spec.created = view.meta().creation_timestamp.as_deref().map_or(0, millis);
         self.queues.core.set_queue(name, delta.new.is_some().then_some(spec));
@@ -70,11 +73,10 @@ impl Model {
 
         let is_down = |key: &str| matches!(key, "node.kubernetes.io/not-ready" | "node.kubernetes.io/unreachable");
         let usable = new.filter(|node| !node.unschedulable && !node.taints.iter().any(|taint| is_down(&taint.key)));
-        let amounts = usable.map(|node| self.queues.amounts(&node.allocatable, &self.devices));
-        if self.queues.nodes.remove(name) != amounts {
-            self.queues.capacity = None;
-        }
-        self.queues.nodes.extend(amounts.map(|amounts| (name.clone(), amounts)));
+        let pool = |node: &NodeSpec| label(node, POOL_LABEL).map(Arc::from);
+        let offer = usable.map(|node| (pool(node), self.queues.amounts(&node.allocatable, &self.devices)));
+        self.queues.is_capacity_stale |= self.queues.nodes.remove(name) != offer;
+        self.queues.nodes.extend(offer.map(|offer| (name.clone(), offer)));
     }
 
     /// Notes that the requests of the users of a claim may have changed.

@@ -4,11 +4,13 @@
 //! share of the domain. Here the ledger gives upper bounds of both scores, and a domain is tried only while its bounds
 //! can beat the best result. That is mostly one domain.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::groups::domain_index::Domains;
 use crate::groups::placement::Attempt;
 use crate::groups::request::{GroupFailure, GroupPlacement, GroupRequest};
 use crate::groups::trial::Trial;
@@ -80,6 +82,20 @@ impl<'a> GroupDemand<'a> {
         self.shapes.iter().map(of_shape).sum()
     }
 
+    /// Returns the domains with room: first those with `occupied` nodes, then the roomiest.
+    fn order_for_filling<'d>(
+        &self,
+        state: &ClusterState,
+        domains: &'d Domains,
+        occupied: &[NodeId],
+    ) -> Vec<&'d [NodeId]> {
+        let occupied: FxHashSet<&NodeId> = occupied.iter().collect();
+        let mut ranked: Vec<_> = domains.iter().map(|nodes| (nodes.as_slice(), self.room(state, nodes))).collect();
+        ranked.retain(|(_, room)| *room > 0);
+        ranked.sort_by_cached_key(|(nodes, room)| Reverse((nodes.iter().any(|node| occupied.contains(node)), *room)));
+        ranked.into_iter().map(|(nodes, _)| nodes).collect()
+    }
+
     /// Returns the `MostAllocated` score of these nodes as a whole, after the `more` largest requests are added.
     fn allocation(&self, state: &ClusterState, nodes: &[NodeId], more: usize) -> i64 {
         let mut sum = 0;
@@ -126,11 +142,14 @@ impl Trial<'_> {
         is_diagnosed: bool,
     ) -> Result<GroupPlacement, GroupFailure> {
         let pods = &request.pods;
-        let attempt = Attempt { pods, needed: request.needed, nodes: within, is_diagnosed, parts: &request.parts };
+        let parts = &request.parts;
+        let mut attempt =
+            Attempt { pods, needed: request.needed, nodes: within, is_diagnosed, parts, small_domains: &[] };
+        let first_level = (request.is_compact && !request.levels.is_empty()).then(|| self.domains_at(request, 0));
+        let small_domains = OnceCell::new();
 
         for level in 0..request.levels.len() {
-            let labels = request.levels[level..].iter().chain(&request.outer_levels).cloned().collect();
-            let all = self.cluster.groups.domains.domains(&self.cluster.state, labels);
+            let all = self.domains_at(request, level);
             let occupied: Vec<NodeId> = request.placed.iter().filter_map(|id| self.placed(*id)).collect();
             let has_members = |nodes: &&[NodeId]| occupied.iter().all(|node| nodes.binary_search(node).is_ok());
             let mut domains: Vec<&[NodeId]> = all.iter().map(Vec::as_slice).filter(has_members).collect();
@@ -144,7 +163,7 @@ impl Trial<'_> {
             let is_last = request.is_confined && level + 1 == request.levels.len();
             let needed = request.needed.max(if is_last { 1 } else { pods.len() });
             let demand = GroupDemand::new(&self.state, pods);
-            if self.place_in_best(request, needed, &demand, &domains) {
+            if self.place_in_best(request, Attempt { needed, is_diagnosed: false, ..attempt }, &demand, &domains) {
                 return Ok(pods.iter().map(|pod| self.placed(pod.id)).collect());
             }
             if is_last {
@@ -155,23 +174,31 @@ impl Trial<'_> {
                 };
                 return outcome.map_err(|failure| GroupFailure { domains: Some(domains.len()), ..failure });
             }
+            if let Some(first_level) = &first_level {
+                let in_order = || demand.order_for_filling(&self.state, first_level, &occupied);
+                attempt.small_domains = small_domains.get_or_init(in_order).as_slice();
+            }
         }
         self.fill(attempt)
+    }
+
+    fn domains_at(&mut self, request: &GroupRequest, level: usize) -> Domains {
+        let labels = request.levels[level..].iter().chain(&request.outer_levels).cloned().collect();
+        self.cluster.groups.domains.domains(&self.cluster.state, labels)
     }
 
     /// Places the group in the domain with the best score. Returns false if none takes the needed pods.
     fn place_in_best(
         &mut self,
         request: &GroupRequest,
-        needed: usize,
+        attempt: Attempt<'_>,
         demand: &GroupDemand<'_>,
         domains: &[&[NodeId]],
     ) -> bool {
-        let attempt = Attempt { pods: &request.pods, needed, nodes: None, is_diagnosed: false, parts: &request.parts };
         let mut candidates = Vec::new();
         for nodes in domains {
             let pods = demand.room(&self.state, nodes);
-            if pods >= needed {
+            if pods >= attempt.needed {
                 let allocation = demand.allocation(&self.state, nodes, pods);
                 candidates.push(Candidate { nodes, pods, allocation, tried: None });
             }

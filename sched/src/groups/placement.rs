@@ -28,6 +28,8 @@ pub(super) struct Attempt<'a> {
     pub is_diagnosed: bool,
     /// Subgroups that choose a domain among the nodes.
     pub parts: &'a [GroupRequest],
+    /// Small domains that are filled one after the other, as far as they are among the nodes.
+    pub small_domains: &'a [&'a [NodeId]],
 }
 
 impl Cluster {
@@ -71,6 +73,9 @@ impl Trial<'_> {
         if !attempt.parts.is_empty() {
             return self.fill_parts(attempt);
         }
+        if let Some(placement) = self.fill_compactly(attempt) {
+            return Ok(placement);
+        }
         let before = self.assumed.len();
         let is_allowed = |node: &NodeId| attempt.nodes.is_none_or(|nodes| nodes.binary_search(node).is_ok());
         for pod in attempt.pods {
@@ -87,6 +92,30 @@ impl Trial<'_> {
             }
         }
         self.place_rest(attempt).inspect_err(|_| self.truncate(before))
+    }
+
+    /// Fills the small domains in turn, and then places the rest. Places nothing if too few pods fit in this way, or
+    /// if pods are nominated.
+    fn fill_compactly(&mut self, attempt: Attempt<'_>) -> Option<GroupPlacement> {
+        if attempt.small_domains.is_empty() || attempt.pods.iter().any(|pod| self.suspended.contains_key(&pod.id)) {
+            return None;
+        }
+        let before = self.assumed.len();
+        let is_allowed = |node: &NodeId| attempt.nodes.is_none_or(|nodes| nodes.binary_search(node).is_ok());
+        let mut rest: Vec<&Pod> = attempt.pods.iter().filter(|pod| self.placed(pod.id).is_none()).collect();
+        for domain in attempt.small_domains {
+            let nodes: Vec<NodeId> = domain.iter().copied().filter(is_allowed).collect();
+            if nodes.is_empty() {
+                continue;
+            }
+            let mut rejected_class = None;
+            rest.retain(|pod| {
+                let is_rejected = rejected_class == Some(pod.class.id) || self.place_among(pod, &nodes).is_none();
+                rejected_class = is_rejected.then_some(pod.class.id);
+                is_rejected
+            });
+        }
+        self.place_rest(Attempt { is_diagnosed: false, ..attempt }).inspect_err(|_| self.truncate(before)).ok()
     }
 
     /// Places the pods that have no node yet, until too many are rejected.

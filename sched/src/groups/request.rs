@@ -31,6 +31,8 @@ pub struct GroupRequest {
     pub count_weight: i64,
     /// Weight of a domain's score for its allocated share (`NodeResourcesFit`).
     pub allocation_weight: i64,
+    /// A group that does not fit into one domain of the first level takes few of them.
+    pub is_compact: bool,
     /// Requests for those of the pods whose subgroups have a topology, in the order of their placement.
     pub(super) parts: Vec<GroupRequest>,
 }
@@ -49,6 +51,7 @@ impl GroupRequest {
             within: None,
             count_weight: 1,
             allocation_weight: 1,
+            is_compact: false,
             parts: Vec::new(),
         }
     }

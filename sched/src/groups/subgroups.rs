@@ -48,6 +48,7 @@ impl GroupRequest {
             levels: spec.levels.clone(),
             outer_levels: spec.outer_levels.clone(),
             is_confined: spec.is_confined,
+            is_compact: true,
             count_weight: self.count_weight,
             allocation_weight: self.allocation_weight,
             ..GroupRequest::new(Vec::new(), 0)

@@ -378,6 +378,7 @@ impl Jobs {
             request.levels = job.spec.levels.clone();
             request.outer_levels = job.spec.outer_levels.clone();
             request.is_confined = job.spec.is_confined;
+            request.is_compact = true;
         }
         if let Some(gang) = job.spec.gang.as_ref().filter(|gang| gang.has_topology()) {
             request.set_subgroups(gang, role);

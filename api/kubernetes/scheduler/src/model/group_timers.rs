@@ -130,10 +130,13 @@ impl Model {
         let recorded = group.object.as_ref().and_then(|object| object.times.stale_since);
         let recorded = recorded.filter(|since| *since < time && !group.staleness.was_healthy);
         let since = group.staleness.since.or(recorded).unwrap_or(time);
+        // The scheduler may not have had a turn since the pods appeared, for example during its start.
+        let is_untried = group.staleness.since.is_none() && !group.waiting.is_empty();
+        let least_wait = if is_untried { REVIEW_DELAY } else { 0 };
         if let Some(group) = self.pod_groups.get_mut(entry) {
             group.staleness.since = Some(since);
         }
-        let remaining = since.saturating_add(grace_period).saturating_sub(time);
+        let remaining = since.saturating_add(grace_period).saturating_sub(time).max(least_wait);
         if remaining > 0 {
             return self.pod_groups.set_timer(entry, now.saturating_add(remaining));
         }

@@ -227,6 +227,16 @@ fn a_gang_is_not_stale_after_a_repair_or_while_members_finish() {
 }
 
 #[test]
+fn a_scheduler_that_starts_slowly_completes_a_gang_before_it_calls_it_stale() {
+    let mut world = World::new(2);
+    world.group("g", json!({"queue": "guest", "minMember": 2, "stalenessGracePeriod": "0s"}), &[("", 2)]);
+    world.edit("g..0", |pod| pod["spec"]["nodeName"] = "0".into());
+    world.now += 5000;
+    assert_eq!(world.run(5), "g..0 g..1");
+    assert!(world.evicted.is_empty());
+}
+
+#[test]
 fn a_stale_optional_subgroup_goes_alone() {
     let mut world = World::new(4);
     let subgroups = ["a", "b"].map(|name| json!({"name": name, "minMember": 2}));

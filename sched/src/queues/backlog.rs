@@ -61,7 +61,8 @@ impl Cluster {
         let terms = &class.pod_terms;
         let has_required =
             !terms.hard_spread.is_empty() || !terms.affinity.is_empty() || !terms.anti_affinity.is_empty();
-        has_required || self.state.pod_counts.has_terms(terms.label_set)
+        // A template carries its share of a GPU among the labels.
+        has_required || class.gpu_share.is_some() || self.state.pod_counts.has_terms(terms.label_set)
     }
 }
 

@@ -166,7 +166,8 @@ impl SharedGpus {
 
         let joined = self.nodes.get(&id).map(|known| known.choose(share)).unwrap_or_default();
         let opened = i64::from(share.devices) - joined.len() as i64;
-        if opened > 0 && !ledger.has_room(id, &ColumnAmount { column, amount: opened }) {
+        // On a node with more GPUs in use than it has, as after a failure, any of them may be the lost one.
+        if !ledger.has_room(id, &ColumnAmount { column, amount: opened }) {
             return Err(insufficient());
         }
         if opened > 0 && !ledger.has_room(id, &ColumnAmount { column: PODS, amount: opened + 1 }) {

@@ -112,8 +112,8 @@ impl PodView {
         if sibling.template.uid.is_some() || !sibling.template.claims.is_empty() {
             return None;
         }
-        // A reservation reports its GPU in the status.
-        if matches!(sibling.gpu_role.as_deref(), Some(GpuRole::Reservation { .. })) {
+        // The shared text lacks the variables of a pod with a fraction, and the status of a reservation.
+        if sibling.gpu_role.is_some() {
             return None;
         }
         if pod.node_name.is_empty() || conditions.contains(PREEMPTED) {

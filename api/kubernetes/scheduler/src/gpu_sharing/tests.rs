@@ -44,7 +44,9 @@ struct World {
 }
 
 fn model() -> Model {
-    let profile = json!({"plugins": {"multiPoint": {"enabled": [{"name": "Queues"}]}}});
+    let args = json!({"gpuSharing": {"namespace": "reservations", "cdi": true}});
+    let profile = json!({"plugins": {"multiPoint": {"enabled": [{"name": "Queues"}]}},
+        "pluginConfig": [{"name": "Queues", "args": args}]});
     let file = json!({"apiVersion": VERSION, "kind": KIND, "profiles": [profile]});
     let (file, extensions) = read_extended(file, |text| Err(text.into())).unwrap();
     let settings = Settings::from_file(&file, extensions);
@@ -204,6 +206,46 @@ fn an_invalid_request_waits_with_the_reason() {
         assert_eq!(world.settle(), "");
         assert!(world.messages["a1"].contains(reason), "{}", world.messages["a1"]);
     }
+}
+
+#[test]
+fn on_a_real_node_a_pod_gets_the_gpu_that_its_reservation_reports() {
+    let mut world = World::new();
+    let node = json!({"metadata": {"name": "n"}, "status": {"allocatable": {"pods": "9", GPU: "1"}}});
+    world.model.node_changed(&Delta { old: None, new: view(&node) }, 0);
+    world.queue("a", 1.0, -1.0);
+    world.put(fraction("a1", "0.5"));
+    assert_eq!(world.settle(), "");
+    assert!(world.messages["a1"].contains("admission policy"));
+
+    let mut pod = fraction("a2", "0.5");
+    let source = json!({"fieldRef": {"fieldPath": "metadata.annotations['kelson.dev/visible-devices']"}});
+    pod["spec"]["containers"][0]["env"] = json!([{"name": "NVIDIA_VISIBLE_DEVICES", "valueFrom": source}]);
+    world.put(pod);
+    world.now += 5000;
+    world.model.wake(world.now);
+    let binding = world.model.schedule(9, world.now).bindings.remove(0);
+    let Some(Handover::Missing(namespace, mut missing)) = world.model.gpu_handover(&binding) else { panic!() };
+    let mut reservation = missing.remove(0);
+    reservation["metadata"]["namespace"] = namespace.into();
+    reservation["metadata"]["uid"] = "reservation".into();
+    world.put(reservation.clone());
+    assert!(matches!(world.model.gpu_handover(&binding), Some(Handover::Pending(_))));
+
+    let uuid = "GPU-0a1b2c3d-0000-1111-2222-333344445555";
+    let state = json!({"terminated": {"exitCode": 0, "message": format!("GPU 0: NVIDIA T4 (UUID: {uuid})")}});
+    reservation["status"] = json!({"initContainerStatuses": [{"state": state}]});
+    world.put(reservation);
+    let Some(Handover::Ready(grant)) = world.model.gpu_handover(&binding) else { panic!() };
+    assert_eq!(grant.annotations["kelson.dev/visible-devices"], format!("k8s.device-plugin.nvidia.com/gpu={uuid}"));
+    assert!(world.model.reservations_to_delete(9, world.now).is_empty());
+
+    world.delete("a2");
+    world.put(whole("a3", GPU, 1));
+    assert!(!world.settle().contains("a3"), "the reservation still has the GPU");
+    let unused = world.model.reservations_to_delete(9, world.now).remove(0);
+    world.delete(&unused.name);
+    assert_eq!(world.settle(), "a3");
 }
 
 #[test]

@@ -154,6 +154,10 @@ impl Model {
 
     /// Applies an update of a pod that may be a reservation. Call it before the cluster gets the update.
     pub(super) fn reservation_changed(&mut self, delta: &Delta<PodView>, now: u64) {
+        // A replay gives GPUs to pods itself, so the reservations of the real scheduler hold none.
+        if self.gpu_sharing.is_virtual {
+            return;
+        }
         let identify = |view: &Arc<PodView>| Some((self.reservation_key(view)?, view.meta().uid.clone()));
         if let Some((key, uid)) = delta.old.as_ref().and_then(identify)
             && delta.new.as_ref().and_then(identify) != Some((key.clone(), uid))
@@ -208,7 +212,7 @@ impl Model {
         let state = &self.gpu_sharing;
         let idle = self.cluster.idle_gpus().map(|(node, gpu)| (node.clone(), gpu.clone()));
         let unused = idle.chain(state.ended.iter().cloned()).filter_map(|key| state.reservations.get_key_value(&key));
-        unused.filter(|_| state.is_virtual || self.sharing_settings().is_some())
+        unused.filter(|_| self.sharing_settings().is_some())
     }
 
     /// Returns the time at which [`Model::reservations_to_delete`] returns one.

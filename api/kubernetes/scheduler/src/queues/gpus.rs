@@ -55,6 +55,7 @@ impl GpuSizes {
         let of_choice = |request: &DeviceRequest, choice: &DeviceSubRequest| {
             let name = request.full_name(choice);
             let devices = match (&claim.allocation, choice.amount) {
+                (_, AllocationMode::Exactly(count)) if request.choices.len() == 1 => count as i128,
                 (Some(allocation), _) => allocation.devices.iter().filter(|one| one.request == name).count() as i128,
                 (None, AllocationMode::Exactly(count)) => count as i128,
                 (None, AllocationMode::All) => self.per_node,

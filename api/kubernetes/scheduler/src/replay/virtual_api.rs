@@ -59,9 +59,6 @@ impl VirtualApi {
 
     /// Activates pods as the driver does before each batch.
     pub fn has_ready_pods(&mut self) -> bool {
-        for reservation in self.model.reservations_to_delete(usize::MAX, self.now) {
-            self.delete_pod(&reservation.uid);
-        }
         self.model.wake(self.now);
         if self.model.ready() == 0 && self.model.may_shorten_backoffs() {
             self.model.shorten_backoffs();

@@ -2,11 +2,17 @@
 
 use std::sync::Arc;
 
-use kelson_sched::{GpuShare, NodeSelectorTerm, Operator, Pod, PodResourceClaim, PodTemplate, Requirement};
+use kelson_sched::{GpuShare, NodeSelectorTerm, Operator, Pod, PodId, PodResourceClaim, PodTemplate, Requirement};
+use kelson_wire::kube::Keyed;
 
+use crate::devices::Key;
+use crate::devices::view::ResourceClaimView;
 use crate::gpu_sharing::nodes::{NO_MIG, NO_WHOLE_GPUS, mig_size};
 use crate::model::Model;
 use crate::queues::view::POOL_LABEL;
+
+/// Most entries of `status.reservedFor` of a claim.
+const MAX_CONSUMERS: usize = 256;
 
 fn lacks(key: &str) -> Requirement {
     Requirement { key: key.into(), operator: Operator::DoesNotExist, values: Vec::new() }
@@ -27,7 +33,7 @@ impl Model {
         let conflict = conflict.map(|named| {
             format!("queue {queue}: the queue is not in the node pool {named}; give both the same label {POOL_LABEL}.")
         });
-        if let Some(message) = conflict.or_else(|| self.foreign_claim(template, queue)) {
+        if let Some(message) = conflict.or_else(|| self.unusable_claim(&pod, queue)) {
             let mut template = PodTemplate::clone(template);
             GpuShare::refused(&message).add_to(&mut template);
             return Pod { class: self.cluster.class(&Arc::new(template)), ..pod };
@@ -47,16 +53,39 @@ impl Model {
         Pod { class: self.cluster.class(&Arc::new(template)), ..pod }
     }
 
-    /// Returns the message for a pod that names a claim for the GPUs of another queue.
-    fn foreign_claim(&self, template: &PodTemplate, queue: &Arc<str>) -> Option<String> {
+    /// Returns the message for a pod that names a claim for the GPUs of another queue, or one that is full.
+    fn unusable_claim(&self, pod: &Pod, queue: &Arc<str>) -> Option<String> {
+        let template = pod.class.template();
         template.claims.iter().find_map(|used| {
             let PodResourceClaim::Named(name) = used else { return None };
-            let view = self.devices.claims.get(&(template.namespace.clone(), name.clone()))?;
-            let owner = view.queue.as_ref().filter(|owner| *owner != queue)?;
-            (self.queues.gpu_sizes.of_claim(&view.claim) > 0).then(|| {
-                format!("queue {queue}: the claim {name} is labelled for the queue {owner}; use that or another claim.")
-            })
+            let key = (template.namespace.clone(), name.clone());
+            let view = self.devices.claims.get(&key)?;
+            let problem = match &view.queue {
+                Some(owner) if owner != queue && self.queues.gpu_sizes.of_claim(&view.claim) > 0 => {
+                    format!("is labelled for the queue {owner}")
+                }
+                _ if self.is_claim_full(pod.id, &key, view) => format!("can have only {MAX_CONSUMERS} consumers"),
+                _ => return None,
+            };
+            Some(format!("queue {queue}: the claim {name} {problem}; use another claim."))
         })
+    }
+
+    /// Whether the API server would refuse to reserve a claim for a waiting pod and the rest of its gang.
+    fn is_claim_full(&self, id: PodId, key: &Key, claim: &ResourceClaimView) -> bool {
+        let is_new = |id: &PodId| {
+            let uid = self.pods.get(id).map(|pod| &pod.view.meta().uid);
+            self.cluster.placed(*id).is_none() && uid.is_some_and(|uid| !claim.is_reserved_for(uid))
+        };
+        let entry = self.pod_groups.entry_of(id);
+        let group = entry.and_then(|entry| self.pod_groups.get(entry));
+        let missing = group.map_or(0, |group| self.gang_minimum(group).saturating_sub(group.placed.len()));
+        let room = MAX_CONSUMERS.saturating_sub(claim.reserved_for.len());
+        if missing.max(1) <= room || !is_new(&id) {
+            return false;
+        }
+        let members = self.devices.claim_users.of(key).filter(|user| self.pod_groups.entry_of(*user) == entry);
+        members.filter(is_new).nth(room).is_some()
     }
 
     fn pool_requirement(&self, pool: Option<&Arc<str>>) -> Option<Requirement> {

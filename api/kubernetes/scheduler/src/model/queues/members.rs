@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kelson_sched::queues::{Amounts, GPU, JobSpec, Member, Stage};
 use kelson_sched::{Pod, PodId, PodResourceClaim, PodTemplate, ResourceClaim};
-use kelson_wire::kube::{Keyed, timestamp};
+use kelson_wire::kube::Keyed;
 
 use crate::binding::BatchResult;
 use crate::devices::view::claim_name;
@@ -15,7 +15,7 @@ use crate::model::{Model, PodStage};
 use crate::pod_groups::Group;
 use crate::queues::settings::QueueSettings;
 use crate::queues::view::JobTerms;
-use crate::view::{OwnerKind, PodView};
+use crate::view::{OwnerKind, PodView, millis};
 
 /// Priority from which a job is not preemptible, unless it says so.
 const NON_PREEMPTIBLE: i32 = 100;
@@ -26,11 +26,6 @@ const IDENTITY_LABELS: [&str; 5] = ["controller-uid", "job-name", "job-completio
 
 fn job_uid(view: &PodView) -> Option<&Arc<str>> {
     view.template.labels.iter().find(|(key, _)| &**key == "batch.kubernetes.io/controller-uid").map(|(_, uid)| uid)
-}
-
-pub(super) fn millis(text: &str) -> u64 {
-    let since = timestamp::parse(text).and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok());
-    since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 impl Model {

@@ -10,11 +10,10 @@ use kelson_wire::kube::{Delta, Keyed, timestamp};
 use crate::devices::view::ResourceClaimView;
 use crate::gpu_sharing::nodes::label;
 use crate::model::Model;
-use crate::model::queues::members::millis;
 use crate::queues::messages::describe;
 use crate::queues::status::QueueStatus;
 use crate::queues::view::{JobView, POOL_LABEL, PriorityClassView, QueueView};
-use crate::view::NodeView;
+use crate::view::{NodeView, millis};
 
 /// Least milliseconds between two rounds of status writes, and for each write of a round.
 const STATUS_PERIOD: u64 = 1000;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::cluster::Cluster;
 use crate::nodes::ledger::NodeId;
 use crate::pods::template::PodId;
+use crate::queues::admission;
 use crate::queues::jobs::{JobId, Jobs, Stage, Unit};
 use crate::queues::queue::Tier;
 use crate::queues::rights::{Means, Rights};
@@ -12,6 +13,9 @@ use crate::queues::search::{NodeOrder, Search};
 
 /// Milliseconds before a job that would not even fit on drained nodes is considered again.
 const RETRY: u64 = 30_000;
+/// Milliseconds that a queue waits before a job reserves a part of its quota. Until then smaller jobs that fit into
+/// the quota start, such as those that were submitted together with it.
+const QUOTA_PATIENCE: u64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct Reservation {
@@ -97,6 +101,10 @@ impl Reservations {
     pub fn apply(&mut self, jobs: &Jobs, unit: &Unit, now: u64) {
         let job = &jobs.jobs[&unit.job];
         if now < job.reserves_from || !jobs.tree.queues[unit.queue].is_below_share(unit.request) {
+            return;
+        }
+        let is_recent = jobs.tree.queues[unit.queue].waiting_since.is_none_or(|since| now < since + QUOTA_PATIENCE);
+        if is_recent && admission::excess(jobs, unit).is_some_and(|excess| excess.is_quota) {
             return;
         }
         let is_possible = unit.request.resources().all(|at| {

@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use crate::nodes::columns::{MEMORY, MILLI_CPU};
 use crate::queues::amounts::{Amounts, GPU, RESOURCES, UNLIMITED};
 use crate::queues::contest::Contest;
-use crate::queues::jobs::{Jobs, Member, Unit};
+use crate::queues::jobs::{JobId, Jobs, Member, Unit};
 use crate::queues::queue::{Queue, Tier};
 use crate::queues::victims::{Ground, Victim};
 
@@ -41,8 +41,10 @@ pub(super) struct Means {
 pub(super) struct Rights {
     pub means: Means,
     pub now: u64,
-    /// While room is made for a moved pod, only jobs with a smaller request than this are moved in turn.
+    /// Only jobs with a smaller request than this are moved.
     pub moves_below: Option<Amounts>,
+    /// Jobs whose move has failed in an earlier attempt of the search.
+    pub unmovable: Vec<JobId>,
     pub contest: Option<Contest>,
     /// CPU and memory that the job's largest pod misses, by node row. Empty for a job outside of a guarantee.
     lacking: Vec<Amounts>,
@@ -66,6 +68,7 @@ impl Rights {
             means,
             now,
             moves_below: None,
+            unmovable: Vec::new(),
             contest: None,
             lacking: Vec::new(),
             movable_queues: FxHashSet::default(),
@@ -109,6 +112,7 @@ impl Rights {
         let is_smaller = self.moves_below.is_none_or(|bound| victim.request.0 < bound.0);
         is_smaller
             && !victim.has_devices
+            && !self.unmovable.contains(&victim.job)
             && (self.means.moves == Moves::Only || self.movable_queues.contains(&victim.queue))
     }
 

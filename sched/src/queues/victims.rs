@@ -119,8 +119,6 @@ pub(super) struct Cost {
     is_running: bool,
     /// `None` if the claimant waits for the end of the pod.
     pub ground: Option<Ground>,
-    /// The request of a job that is moved. Small ones find room most easily.
-    moved: [i128; 3],
     /// On the top level, on the level where the paths part, and on the lowest one.
     queues: [QueueCost; 3],
     /// The priority of the job, or the number of reservations that a pod has outlasted.
@@ -165,7 +163,6 @@ impl Cost {
         Cost {
             is_running: !victim.is_starting,
             ground: Some(ground),
-            moved: if ground == Ground::Consolidation { victim.request.0 } else { [0; 3] },
             queues: [top, rival, victim.queue].map(|id| QueueCost::of(&tree.queues[id], victim.request, added(id))),
             rank: jobs.jobs[&victim.job].spec.priority.into(),
             stops_job: !victim.is_surplus,

@@ -99,3 +99,19 @@ fn the_reports_for_an_ended_pod_do_not_grow_with_the_backlog() {
     });
     assert!(reports[1] <= 2 * reports[0].max(20), "{reports:?}");
 }
+
+#[test]
+fn a_job_that_passes_the_quota_reserves_it_after_a_minute() {
+    let mut world = World::new(2, 1, 0);
+    world.queue("a", None, 4, NO_LIMIT, 1);
+    let pinned = |gpus| {
+        let mut job = gang("a", 1, gpus);
+        job.spec.is_preemptible = false;
+        job
+    };
+    [1, 4, 1].into_iter().for_each(|gpus| _ = world.submit(pinned(gpus)));
+    world.run(75);
+    world.submit(pinned(1));
+    world.run(1);
+    assert_eq!(world.running("a"), 2);
+}

@@ -18,7 +18,7 @@ use crate::pods::class::Pod;
 use crate::pods::template::PodId;
 use crate::queues::admission;
 use crate::queues::amounts::Amounts;
-use crate::queues::jobs::{Jobs, Unit, Wait};
+use crate::queues::jobs::{JobId, Jobs, Unit, Wait};
 use crate::queues::queue::Tier;
 use crate::queues::rights::{self, Moves, Rights};
 use crate::queues::victims::{Cost, Ground, Victim};
@@ -27,8 +27,8 @@ use crate::queues::victims::{Cost, Ground, Victim};
 const STEP_WORK: usize = 2;
 /// Most plans for different topology domains of which the cheapest is taken.
 const MAX_PLANS: usize = 8;
-/// Most attempts in one search that begin on another node, after the moved pods or the subgroups have found no room.
-const MAX_RETRIES: usize = 16;
+/// Most attempts that one search repeats after the moved pods or the subgroups have found no room.
+const MAX_RETRIES: usize = 8;
 
 /// Nodes by the least cost that room on them is expected to have. `None` stands for room that is free or comes free.
 pub(super) type NodeOrder = BTreeSet<(Option<Cost>, NodeId)>;
@@ -48,6 +48,13 @@ pub(super) struct Plan {
     pub victims: Vec<Victims>,
 }
 
+/// The choice without which a failed attempt is worth repeating.
+#[derive(Clone, Copy, Debug)]
+enum Suspect {
+    Node(NodeId),
+    Move(JobId),
+}
+
 pub(super) struct Search<'a> {
     jobs: &'a mut Jobs,
     unit: &'a Unit,
@@ -60,8 +67,9 @@ pub(super) struct Search<'a> {
     victims: Vec<Victims>,
     /// Whether each visited node can be used.
     visited: FxHashMap<NodeId, bool>,
-    /// The node without which the failed attempt is worth repeating.
-    suspect: Option<NodeId>,
+    suspect: Option<Suspect>,
+    /// Moved pods may move further pods.
+    chains_moves: bool,
 }
 
 /// Returns the request for one pod on one node.
@@ -87,6 +95,7 @@ impl<'a> Search<'a> {
             victims: Vec::new(),
             visited: FxHashMap::default(),
             suspect: None,
+            chains_moves: false,
         }
     }
 
@@ -108,16 +117,33 @@ impl<'a> Search<'a> {
             ranked.extend(others.map(|node| (Some(Cost::unknown()), node)));
         }
 
+        if self.rights.means.moves != Moves::None {
+            // Moving only small jobs, and each straight to free room, disturbs least.
+            self.rights.moves_below = Some(self.unit.request);
+            if let Some(plan) = self.cheapest_plan(cluster, &ranked, hint) {
+                return Some(plan);
+            }
+            self.rights.moves_below = None;
+            self.chains_moves = true;
+        }
+        self.cheapest_plan(cluster, &ranked, hint)
+    }
+
+    fn cheapest_plan(&mut self, cluster: &mut Cluster, ranked: &NodeOrder, hint: &mut NodeOrder) -> Option<Plan> {
         let mut plans = Vec::new();
         let mut retries = 0;
-        for mut domain in self.domains(cluster, &ranked) {
+        for mut domain in self.domains(cluster, ranked) {
             loop {
                 hint.clone_from(&domain);
-                plans.extend(self.try_nodes(cluster, hint, &ranked));
-                let Some(suspect) = self.suspect.take().filter(|_| retries < MAX_RETRIES) else { break };
-                domain.retain(|(_, node)| *node != suspect);
+                plans.extend(self.try_nodes(cluster, hint, ranked));
+                match self.suspect.take().filter(|_| retries < MAX_RETRIES) {
+                    Some(Suspect::Node(suspect)) => domain.retain(|(_, node)| *node != suspect),
+                    Some(Suspect::Move(job)) => self.rights.unmovable.push(job),
+                    None => break,
+                }
                 retries += 1;
             }
+            self.rights.unmovable.clear();
             if plans.len() == MAX_PLANS {
                 break;
             }

@@ -9,7 +9,8 @@ use crate::groups::trial::Trial;
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::Pod;
 use crate::pods::template::PodId;
-use crate::queues::search::{NodeOrder, STEP_WORK, Search};
+use crate::queues::amounts::Amounts;
+use crate::queues::search::{NodeOrder, STEP_WORK, Search, Suspect};
 use crate::queues::victims::Ground;
 
 /// Most jobs that are moved for one claimant.
@@ -21,7 +22,7 @@ fn replacement_id(id: PodId) -> PodId {
 }
 
 impl Search<'_> {
-    /// Places replacements for all moved pods, the largest first. They can move smaller jobs in turn.
+    /// Places replacements for all moved pods, the largest first. In a chain they move smaller jobs in turn.
     pub(super) fn place_moved(&mut self, trial: &mut Trial<'_>, all_nodes: &NodeOrder) -> bool {
         let mut done = Vec::new();
         let mut usable = None;
@@ -36,7 +37,7 @@ impl Search<'_> {
             done.push(next);
             let usable = usable.get_or_insert_with(|| self.usable_nodes(trial));
             if done.len() > MAX_MOVES || !self.place_replacements(trial, next, usable, all_nodes) {
-                self.suspect = Some(self.victims[done[0]].victim.node);
+                self.suspect = Some(Suspect::Move(self.victims[next].victim.job));
                 return false;
             }
         }
@@ -68,13 +69,14 @@ impl Search<'_> {
             return false;
         }
 
-        self.rights.moves_below = Some(victim.request);
+        let bound = if self.chains_moves { victim.request } else { Amounts::default() };
+        let outer_bound = self.rights.moves_below.replace(bound);
         let is_placed = pods.iter().all(|pod| {
             let mut alone = GroupRequest::new(vec![pod.clone()], 1);
             alone.within = Some(usable.to_vec());
             trial.place(&alone).is_ok() || self.place_cheapest(trial, pod, &mut all_nodes.clone()).is_some()
         });
-        self.rights.moves_below = None;
+        self.rights.moves_below = outer_bound;
         is_placed
     }
 }

@@ -9,7 +9,7 @@ use crate::groups::trial::Trial;
 use crate::nodes::ledger::NodeId;
 use crate::pods::class::Pod;
 use crate::queues::jobs::Stage;
-use crate::queues::search::{NodeOrder, STEP_WORK, Search, pinned, total_cost};
+use crate::queues::search::{NodeOrder, STEP_WORK, Search, Suspect, pinned, total_cost};
 
 /// Most nodes with room for a pod of which the cheapest is taken.
 const MAX_CHOICES: usize = 16;
@@ -33,8 +33,8 @@ impl Search<'_> {
             let own_shape = self.jobs.members[&pod.id].shape;
             if shape.replace(own_shape) != Some(own_shape) && tries_free_room {
                 nodes.clone_from(&all);
-                // The nodes with the cheapest victims are last, since they may be needed whole.
-                free = all.iter().map(|(_, node)| *node).collect();
+                // The gang's own nodes come first, and those with cheap victims last, since they may be needed whole.
+                free = all.iter().map(|(_, node)| *node).chain(placed.iter().copied()).collect();
             }
             let known = self.victims.len();
             let node = self.place_free(trial, pod, &mut free).or_else(|| self.place_cheapest(trial, pod, nodes))?;
@@ -150,7 +150,7 @@ impl Search<'_> {
         }
         if !fits && !trial.fits(&request) {
             // The queues of the victims may have given up all that they must, on the wrong nodes.
-            self.suspect = self.victims.first().map(|first| first.victim.node);
+            self.suspect = self.victims.first().map(|first| Suspect::Node(first.victim.node));
             return None;
         }
         self.work += attempt_work * self.victims.len();

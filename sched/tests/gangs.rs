@@ -240,15 +240,15 @@ fn a_parent_takes_the_domain_in_which_its_children_fit() {
 
 #[test]
 fn a_compact_group_that_exceeds_a_rack_takes_few_racks() {
-    for is_confined in [false, true] {
-        let (mut cluster, positions) = cluster([2, 0, 1, 1, 2, 2, 2, 0].into_iter());
-        let mut request = request(&mut cluster, &[0, 1, 2, 3, 4, 5].map(PodId));
+    for (is_compact, is_confined) in [(false, false), (true, false), (true, true)] {
+        let (mut cluster, positions) = cluster([1, 0, 1, 1, 1, 0, 1, 1].into_iter());
+        let mut request = request(&mut cluster, &[0, 1, 2, 3].map(PodId));
         request.levels = vec!["rack".into(), "zone".into()];
         request.is_confined = is_confined;
-        request.is_compact = true;
+        request.is_compact = is_compact;
         let nodes = cluster.schedule_group(&request).unwrap();
         let racks: BTreeSet<usize> = nodes.iter().map(|node| positions[&node.unwrap()] / 2).collect();
-        assert_eq!(racks.len(), 2);
+        assert_eq!(racks.len() == 2, is_compact, "{racks:?}");
     }
 }
 

@@ -198,7 +198,9 @@ def waiting_pod(name: str, job: Json, task: Json, has_subgroups: bool) -> Json:
         labels["kai.scheduler/task-priority"] = str(task["Priority"])
     annotations = {"pod-group-name": job["Name"]} | sharing_annotations(job) | task.get("Annotations", {})
     if task.get("IsLegacyMigTask"):
-        annotations |= {resource: str(count) for resource, count in task.get("RequiredMigInstances", {}).items()}
+        # Outside of KAI's tests, only such an annotation makes a pod a legacy one.
+        instances = task.get("RequiredMigInstances") or {"nvidia.com/mig-1g.10gb": 1}
+        annotations |= {resource: str(count) for resource, count in instances.items()}
 
     claims = [*task.get("ResourceClaimNames", []), *task.get("ResourceClaimTemplates", {}).values()]
     volumes = task.get("PersistentVolumeClaimNames", [])

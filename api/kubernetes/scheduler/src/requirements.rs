@@ -132,6 +132,11 @@ impl Requirements {
             let right = |verb| Right { gvr, subresource, verb, namespace: String::new(), name: String::new() };
             all.extend(verbs.iter().copied().map(right).map(Requirement::Right));
         }
+        if let Some(sharing) = settings.extensions.queues().and_then(|queues| queues.gpu_sharing.as_ref()) {
+            let namespace = sharing.namespace.clone();
+            let right = Right { gvr: Gvr::PODS, subresource: "", verb: "create", namespace, name: String::new() };
+            all.push(Requirement::Right(right));
+        }
         let mut profiles = settings.config.profiles.iter().map(|profile| &*profile.core.name);
         let own_profile = profiles.find(|name| *name != DEFAULT_SCHEDULER).map(String::from);
         Requirements { open: all.clone(), all, own_profile }

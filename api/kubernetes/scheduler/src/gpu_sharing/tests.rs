@@ -190,6 +190,7 @@ fn memory_counts_as_its_part_of_the_gpu_and_an_edit_changes_nothing() {
 #[test]
 fn an_invalid_request_waits_with_the_reason() {
     for (annotations, limits, reason) in [
+        (json!({MIG: "1"}), json!({}), "request that resource"),
         (json!({"gpu-fraction": "1.5"}), json!({}), "above 0 and below 1"),
         (json!({"gpu-memory": "2Gi"}), json!({}), "number of MiB"),
         (json!({"gpu-memory": "2000"}), json!({}), "label nvidia.com/gpu.memory"),

@@ -80,6 +80,11 @@ fn check(meta: &raw::Meta<'_>, annotations: &StringMap, has_owner: bool) -> Resu
     }
     for (key, value) in annotations {
         terms::check_annotation(key, value)?;
+        if key.starts_with(terms::LEGACY_MIG) && value.parse::<i64>().is_ok() {
+            return Err(Refusal(format!(
+                "the annotation {key} gives the pod no device; request that resource in its place"
+            )));
+        }
         if !has_owner && (key == terms::MIN_MEMBER || terms::SEGMENT_TERMS.contains(&key.as_str())) {
             return Err(terms::misplaced(key));
         }

@@ -12,6 +12,8 @@ pub const PREFIX: &str = "kai.scheduler/";
 pub const QUEUE: &str = "kai.scheduler/queue";
 pub const PRIORITY_CLASS: &str = "priorityClassName";
 pub const PREEMPTIBILITY: &str = "kai.scheduler/preemptibility";
+/// Start of the annotations by which old workloads request instances of MIG.
+pub const LEGACY_MIG: &str = "nvidia.com/mig-";
 pub const NODE_POOL: &str = "kai.scheduler/node-pool";
 pub const SUBGROUP: &str = "kai.scheduler/subgroup-name";
 const TASK_PRIORITY: &str = "kai.scheduler/task-priority";
@@ -133,7 +135,7 @@ impl<'de> Deserialize<'de> for KeptAnnotations {
             fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<KeptAnnotations, A::Error> {
                 let mut kept = StringMap::new();
                 while let Some(key) = map.next_key::<String>()? {
-                    if key.starts_with(PREFIX) || key == USER || key == GROUP_SIZE {
+                    if key.starts_with(PREFIX) || key.starts_with(LEGACY_MIG) || key == USER || key == GROUP_SIZE {
                         kept.insert(key, map.next_value::<Option<String>>()?.unwrap_or_default());
                     } else {
                         map.next_value::<IgnoredAny>()?;

@@ -69,7 +69,10 @@ pub fn derive<'a>(pod: &'a Workload, owners: &[&'a Workload]) -> Result<Option<G
         return Ok(None);
     }
     let shape = chain.shape().map_err(|why| subject.refuse(why))?;
-    let has_group_terms = chain.constraint().is_some() || chain.duration(terms::PREEMPTION_DELAY).is_some();
+    // The scheduler reads this annotation of a pod, but only in a group.
+    let is_confined = pod.annotation(terms::REQUIRED_LEVEL).is_some();
+    let has_delay = chain.duration(terms::PREEMPTION_DELAY).is_some();
+    let has_group_terms = chain.constraint().is_some() || is_confined || has_delay;
     let is_plain = !shape.is_gang() && !has_group_terms && chain.are_terms_native();
     Ok(Some(Grouping { name, is_plain, chain, shape }))
 }

@@ -136,6 +136,13 @@ fn a_pod_without_an_owner_needs_a_group_only_for_a_preemption_delay() {
 }
 
 #[test]
+fn a_required_placement_on_the_template_of_pods_needs_a_group() {
+    let annotations = json!({TOPOLOGY: "site", "kai.scheduler/topology-required-placement": "rack"});
+    let confined = object("v1 Pod", json!({QUEUE: "a"}), annotations, json!({}));
+    assert!(!group(&[confined, bare(STATEFUL_SET)]).is_plain);
+}
+
+#[test]
 fn what_would_have_no_effect_is_refused_with_a_remedy() {
     let none = json!({});
     for (kind, labels, annotations, expected) in [

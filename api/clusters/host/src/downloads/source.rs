@@ -69,7 +69,7 @@ impl Source {
         };
         let remedy = match self {
             Source::Makers => format!("check the version and HTTPS_PROXY, or name a mirror in {VARIABLE}"),
-            _ => format!("`kelson node download --list` names the files that {VARIABLE} must have"),
+            _ => format!("`kelson node download --list --kubernetes-version VERSION` names the files for {VARIABLE}"),
         };
         transferred.with_context(|| format!("cannot get {} ({remedy})", self.address(path)))
     }

@@ -224,6 +224,7 @@ UPSTREAM_PROGRAMS = $(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonew
 LOAD_TEST_PEERS = $(if $(UPSTREAM)$(filter kelson,$(ONLY)),,kube-apiserver kube-controller-manager kube-scheduler)
 # NEW and OLD name folders that have both packages of this tree and of the last release.
 GUEST_PACKAGES = $(if $(NEW),,package package-node) $(if $(OLD),,$(RELEASED)/packages)
+GUEST_PACKAGE = $(if $(NEW),,package)
 GUEST_PROFILE = $(if $(NEW),prebuilt,$(if $(filter command,$(origin PROFILE)),$(PROFILE),dist))
 # The runner calls make, so its line also runs under `make -n`, `-q` and `-t`. It then only prints commands.
 DRY_RUN = $(strip $(foreach flag,n q t,$(findstring $(flag),$(firstword -$(MAKEFLAGS)))))

@@ -7,14 +7,12 @@ and Docker, which the action calls for its registry, are scripts.
 import argparse
 import contextlib
 import functools
-import hashlib
 import http.server
 import json
 import os
 import shutil
 import ssl
 import sys
-import tarfile
 import tempfile
 import threading
 from collections.abc import Iterator
@@ -26,10 +24,10 @@ from lib import registry
 from lib.arguments import path_parser, require_root
 from lib.control_plane import ADDRESS, is_isolated, restart_isolated, running
 from lib.outcomes import run_steps
+from lib.program_mirror import NETWORK_FOLDERS, fill_mirror
 
 USER, OTHER_USER = 61_001, 61_002
 MIRROR_PORT = 8443
-NETWORK_FOLDERS = [Path(name) for name in ("/usr/lib/cni", "/usr/libexec/cni", "/opt/cni/bin")]
 WAIT = f"kubectl wait --timeout={PATIENCE}s --for=condition=Ready"
 
 
@@ -74,29 +72,6 @@ class Machine:
             busybox = f"--busybox={shutil.which('busybox')}"
             output(self.options.kelson, "node", "image", name, busybox, f"--output={self.home / archive}")
         output("chown", "-R", f"{USER}:{USER}", self.home)
-
-    def fill_mirror(self) -> None:
-        plugins = next(folder for folder in NETWORK_FOLDERS if folder.is_dir())
-        write_script(self.folder / "crictl", "exit 1")
-        programs = self.options.programs
-        archives = {
-            "containerd": {f"bin/{name}": programs / name for name in ("containerd", "containerd-shim-runc-v2", "ctr")},
-            "cni": {f"./{name}": plugins / name for name in ("bridge", "host-local", "loopback", "portmap", "ptp")},
-            "coredns": {"coredns": programs / "coredns"},
-            "crictl": {"crictl": self.folder / "crictl"},
-        }
-        urls = output(self.options.kelson, "node", "download", "--list", f"--kubernetes-version={self.version}")
-        files = [self.folder / "mirror" / url.removeprefix("https://") for url in urls.split()]
-
-        for file, checksums in zip(files[::2], files[1::2], strict=True):
-            file.parent.mkdir(parents=True, exist_ok=True)
-            if members := next((found for start, found in archives.items() if file.name.startswith(start)), None):
-                with tarfile.open(file, "w:gz", compresslevel=0, dereference=True) as archive:
-                    for name, source in members.items():
-                        archive.add(source, name)
-            else:
-                shutil.copy(str(shutil.which("runc")) if file.stem == "runc" else programs / file.name, file)
-            checksums.write_text(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n")
 
     def serve_mirror(self) -> None:
         key, certificate = self.folder / "mirror.key", self.folder / "mirror.crt"
@@ -252,7 +227,7 @@ def bare_machine(options: argparse.Namespace) -> Iterator[Machine]:
         os.chmod(name, 0o755)
         machine = Machine(options, Path(name))
         machine.install_kelson()
-        machine.fill_mirror()
+        fill_mirror(machine.folder / "mirror", options.kelson, machine.version, [options.programs])
         machine.serve_mirror()
         machine.make_bare()
         try:

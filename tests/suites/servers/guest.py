@@ -19,6 +19,7 @@ from lib.outcomes import report_totals
 from servers.guest_machine import API_PORTS, NETWORK_FILE, WAIT_SECONDS, Guest, install_debian, write_file_system
 from servers.web_application import Kubectl
 
+DEPENDENCIES = ["runc", "containernetworking-plugins", "iptables", "nftables", "iproute2", "ca-certificates"]
 # Each attempt takes CPU time from the guest.
 POLL_SECONDS = 5
 # What a node adds to a machine. Kernel threads and the processes of this script are left out, and so are empty
@@ -41,10 +42,10 @@ def blocks(text: str, language: str) -> str:
     return "".join(re.findall(rf"^```{language}\n(.*?)^```$", text, re.M | re.S))
 
 
-def section(heading: str) -> str:
-    """Returns a section of the tutorial for one machine."""
-    page = (REPOSITORY / "docs/tutorials/machine.md").read_text()
-    return page.split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def section(heading: str, page: str = "tutorials/machine.md") -> str:
+    """Returns a section of a page of the manual."""
+    text = (REPOSITORY / "docs" / page).read_text()
+    return text.split(f"\n## {heading}\n")[1].split("\n## ")[0]
 
 
 def as_administrator(text: str, folder: str = "~") -> str:
@@ -291,7 +292,7 @@ def main() -> None:
         options.results.mkdir(parents=True, exist_ok=True)
         if not (options.results / "debian.raw").exists():
             print("installing Debian (about a minute, once)", flush=True)
-            install_debian(options.results)
+            install_debian(options.results, DEPENDENCIES)
         restart_isolated()
 
     steps = [step for step in STEPS if re.search(options.only, step.__name__)]

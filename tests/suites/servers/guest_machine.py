@@ -20,9 +20,8 @@ NETWORK_FILE = "/etc/systemd/network/eth0.network"
 # The limit of each wait. Emulation is 10 to 20 times slower than the host, which can be busy, too.
 WAIT_SECONDS = 1200
 
-SYSTEM = ["linux-image-cloud-amd64", "tiny-initramfs", "systemd-sysv", "systemd-resolved", "udev", "dbus", "procps"]
-# apt cannot download in the guest.
-DEPENDENCIES = ["runc", "containernetworking-plugins", "iptables", "nftables", "iproute2", "ca-certificates", "sudo"]
+KERNEL = ["linux-image-cloud-amd64", "tiny-initramfs"]
+SYSTEM = ["systemd-sysv", "systemd-resolved", "udev", "dbus", "procps", "sudo"]
 FILES = {
     "/etc/hostname": "guest\n",
     "/etc/hosts": "127.0.0.1 localhost guest\n",
@@ -67,13 +66,16 @@ def write_file_system(folder: Path, image: Path, size: str) -> None:
     subprocess.run(["mke2fs", "-qt", "ext4", "-d", folder, image, size], check=True, stdout=subprocess.DEVNULL)
 
 
-def install_debian(folder: Path) -> None:
-    """Writes `kernel`, `initrd` and `debian.raw`, of the host's release. That has the glibc which the packages need."""
+def install_debian(folder: Path, dependencies: list[str]) -> None:
+    """Writes `kernel`, `initrd` and `debian.raw`, of the host's release. That has the glibc which the packages need.
+
+    The dependencies are installed here, because apt cannot download in the guest.
+    """
     with tempfile.TemporaryDirectory(dir=folder) as scratch:
         Path(scratch).chmod(0o755)
         root = Path(scratch, "root")
         release = platform.freedesktop_os_release()["VERSION_CODENAME"]
-        packages = ",".join(SYSTEM + DEPENDENCIES)
+        packages = ",".join(KERNEL + SYSTEM + dependencies)
         subprocess.run(["mmdebstrap", "--quiet", "--variant=apt", f"--include={packages}", release, root], check=True)
         for name, text in FILES.items():
             (root / name.lstrip("/")).write_text(text)

@@ -5,11 +5,11 @@ use rand::prelude::*;
 
 use crate::world::{GRACE, Job, NO_LIMIT, World, gang};
 
-/// Returns two nodes that have a job with 3 GPUs each.
-fn fragmented(is_preemptible: bool) -> World {
+/// Returns two nodes that have a job with `gpus` each.
+fn fragmented(gpus: i64, is_preemptible: bool) -> World {
     let mut world = World::new(1, 1, 0);
     world.queue("a", None, 16, NO_LIMIT, 1);
-    let mut small = gang("a", 1, 3);
+    let mut small = gang("a", 1, gpus);
     small.spec.is_preemptible = is_preemptible;
     world.submit(small.clone());
     world.run(1);
@@ -23,7 +23,7 @@ fn fragmented(is_preemptible: bool) -> World {
 
 #[test]
 fn a_preemptible_pod_is_moved_so_that_a_large_one_fits() {
-    let mut world = fragmented(true);
+    let mut world = fragmented(3, true);
     world.submit(gang("a", 1, 8));
     world.run(GRACE + 1);
     assert_eq!((world.running("a"), &world.evictions[..]), (14, &[Ground::Consolidation][..]));
@@ -31,16 +31,15 @@ fn a_preemptible_pod_is_moved_so_that_a_large_one_fits() {
 
 #[test]
 fn no_pod_is_moved_if_it_is_pinned_or_has_no_other_room_or_consolidation_is_off() {
-    let pinned = fragmented(false);
-    let mut off = fragmented(true);
+    let pinned = fragmented(3, false);
+    let mut off = fragmented(3, true);
     off.rules.consolidates = false;
     off.restart();
-    let mut crowded = fragmented(true);
-    crowded.set_node(1, true);
-    for mut world in [pinned, off, crowded] {
-        world.submit(gang("a", 1, 8));
+    let crowded = fragmented(5, true);
+    for (mut world, running) in [(pinned, 6), (off, 6), (crowded, 10)] {
+        world.submit(gang("a", 1, 6));
         world.run(60);
-        assert_eq!((world.running("a"), &world.evictions[..]), (6, &[][..]));
+        assert_eq!((world.running("a"), &world.evictions[..]), (running, &[][..]));
     }
 }
 
@@ -85,19 +84,20 @@ fn evictions_in_a_long_backlog_lose_little_work() {
 }
 
 #[test]
-fn the_reports_for_an_ended_pod_do_not_grow_with_the_backlog() {
-    let reports = [40, 400].map(|backlog| {
-        let mut world = World::new(1, 1, 0);
-        for (queue, runtime) in [("a", 3), ("b", 5)] {
-            world.queue(queue, None, 0, 6, 1);
-            world.submit_many(backlog, &Job { runtime: Some(runtime), ..gang(queue, 2, 1) });
-        }
+fn a_changing_reason_is_not_reported_for_a_whole_backlog() {
+    let mut world = World::new(1, 1, 0);
+    world.queue("a", None, 8, NO_LIMIT, 1);
+    world.queue("b", None, 0, NO_LIMIT, 1);
+    world.submit(Job { rack: Some(0), ..gang("a", 1, 8) });
+    world.submit_many(100, &Job { rack: Some(0), ..gang("b", 2, 1) });
+    world.run(1);
+    world.reports = 0;
+    // The jobs cannot use this node, but it decides whether they are within the fair share.
+    for is_cordoned in [false, true].into_iter().cycle().take(10) {
+        world.set_node(2, is_cordoned);
         world.run(1);
-        world.reports = 0;
-        world.run(20);
-        world.reports
-    });
-    assert!(reports[1] <= 2 * reports[0].max(20), "{reports:?}");
+    }
+    assert!(world.reports <= 10, "{} reports", world.reports);
 }
 
 #[test]

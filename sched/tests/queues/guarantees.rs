@@ -33,7 +33,11 @@ fn disturb(world: &mut World, random: &mut StdRng) {
 fn a_queue_within_its_quota_loses_nothing() {
     let mut preempted = 0;
     for_each_unit(|world, random, _| {
-        for _ in 0..50 {
+        for step in 0..50 {
+            // The nodes that are left do not suffice for the quotas.
+            if step % 10 == 9 {
+                (0..10).for_each(|node| world.set_node(node, node > 1));
+            }
             let runtime = Some(random.random_range(5..90));
             let is_uneven = world.unit == UNITS[3] && random.random();
             let cpu_and_memory = is_uneven.then(|| [random.random_range(1..=6), random.random_range(1..=6)]);

@@ -69,6 +69,8 @@ pub struct RunOutcome {
     pub(super) writes: Vec<SeenWrite>,
     /// Only in the first clean runs.
     pub(super) reads: Vec<SeenRead>,
+    /// Only in the first clean runs: the verbs and resources that the operator's roles have denied.
+    pub(super) denials: BTreeSet<String>,
     pub(super) uses: ApiUse,
     /// Empty without findings, like the log.
     pub(super) timeline: Vec<Entry>,

@@ -3,7 +3,7 @@
 use super::Driver;
 use crate::check::outcome::{ApiUse, RunOutcome};
 use crate::check::writes::{SeenWrite, Write, is_call, is_custom, is_lease};
-use crate::check::{reads, timeline};
+use crate::check::{denials, reads, timeline};
 use crate::faults::TracedRequest;
 use crate::oracle::Finding;
 
@@ -24,6 +24,7 @@ impl Driver<'_> {
         }
         if self.request.baseline.is_none() {
             outcome.reads = reads::seen(&requests, &|request| self.scenario.last_action(step_of(request)));
+            outcome.denials = denials::find(&self.supervisor.log());
         }
         outcome.uses = ApiUse {
             watches: requests.iter().any(|request| request.verb == "watch"),

@@ -175,6 +175,11 @@ impl Search<'_> {
         // Writes at the start, such as those of certificates, do not show that the operator sees the scenario.
         let first = scenario.next_action(0).unwrap_or(0);
         let reactions = Vec::from_iter(points.iter().map(|(_, seen)| seen).filter(|seen| seen.step >= first));
+        if reactions.is_empty()
+            && let Some(denial) = clean.iter().find_map(|run| run.denials.first())
+        {
+            bail!("the operator reacts to no step, and its roles deny `{denial}`; add that right in the setup");
+        }
         ensure!(
             !reactions.is_empty(),
             NothingToCheck("the operator reacts to no step; apply an object that it manages, and `wait` for it")
@@ -235,6 +240,9 @@ impl Search<'_> {
             for status in &outcome.exits {
                 self.note(format!("The operator exits {cause} ({status}), and is started again."));
             }
+        }
+        for denial in &outcome.denials {
+            self.note(format!("The operator's roles deny `{denial}`, so what follows that request is not checked."));
         }
         for message in &outcome.excused {
             self.leave_out(format!("A trace of steps that the operator has missed: {message}."));

@@ -57,6 +57,39 @@ async fn check(options: SearchOptions, leaks: &dyn Fn(&RunRequest) -> bool) -> R
     search(&Model { leaks, running: Cell::new(0) }, &scenario(), &options, &CancellationToken::new()).await.unwrap()
 }
 
+/// An operator that may not create Secrets.
+struct Denied {
+    has_other_writes: bool,
+}
+
+#[async_trait::async_trait(?Send)]
+impl Runner for Denied {
+    async fn run(&self, request: RunRequest) -> anyhow::Result<RunOutcome> {
+        let model = Model { leaks: &|_| false, running: Cell::new(0) };
+        let mut outcome = model.run(request).await?;
+        outcome.denials.insert("create secrets".into());
+        if !self.has_other_writes {
+            outcome.writes.clear();
+        }
+        Ok(outcome)
+    }
+
+    fn show_progress(&self, _: &Report) {}
+}
+
+#[tokio::test]
+async fn a_denied_request_is_named_in_a_pass_and_when_nothing_is_checked() {
+    let kinds = vec![FaultKind::Crash];
+    let options = SearchOptions { jobs: JOBS, clean_runs: 2, kinds, ..SearchOptions::default() };
+    let stop = CancellationToken::new();
+
+    let report = search(&Denied { has_other_writes: true }, &scenario(), &options, &stop).await.unwrap();
+    assert!(report.notes.iter().any(|note| note.contains("roles deny `create secrets`")), "{report:?}");
+
+    let error = search(&Denied { has_other_writes: false }, &scenario(), &options, &stop).await.unwrap_err();
+    assert!(error.to_string().contains("roles deny `create secrets`"), "{error}");
+}
+
 fn has(request: &RunRequest, kind: FaultKind) -> bool {
     request.faults.iter().any(|fault| fault.kind == kind)
 }

@@ -128,6 +128,19 @@ kubectl delete -n test shop sample"#;
 }
 
 #[test]
+fn a_recorded_test_with_a_command_in_a_pod_gets_a_remark() {
+    let Some(user) = developer() else { return };
+    let test = "kubectl run db --image nginx
+kubectl wait --for=condition=Ready pod/db --timeout=100s
+kubectl exec db -- hostname";
+    fs::write(user.path("test.sh"), test).unwrap();
+    run(&user, "kelson check --save scenario.yaml --record -- sh -e test.sh", 0);
+
+    let text = fs::read_to_string(user.path("scenario.yaml")).unwrap();
+    assert!(text.contains("# No step has the exec of pods/db."), "{text}");
+}
+
+#[test]
 fn an_operator_gets_scripted_answers_and_other_calls_give_hints() {
     let Some(user) = developer() else { return };
     fs::write(user.path("operator.sh"), CALLER).unwrap();

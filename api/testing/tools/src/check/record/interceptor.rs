@@ -90,9 +90,14 @@ impl WriteRecorder {
     }
 }
 
+/// A command over a WebSocket has the verb `get`, and one over SPDY has `create`.
+fn is_command(request: InterceptedRequest<'_>) -> bool {
+    matches!(request.subresource(), "exec" | "attach")
+}
+
 fn is_recorded(request: InterceptedRequest<'_>) -> bool {
     request.user().name == TEST
-        && VERBS.contains(&request.verb())
+        && (VERBS.contains(&request.verb()) || is_command(request))
         && request.parameter("dryRun").is_empty()
         && !UNRECORDED_GROUPS.contains(&request.group())
         && request.resource() != "events"
@@ -105,7 +110,7 @@ fn describe(request: InterceptedRequest<'_>) -> Write {
     let version = segments.skip(if request.group().is_empty() { 2 } else { 3 }).take(1).collect();
     Write {
         at: Instant::now(),
-        verb: request.verb(),
+        verb: if is_command(request) { "create" } else { request.verb() },
         group: request.group().into(),
         version,
         resource: request.resource().into(),

@@ -15,6 +15,7 @@ const SAME_STEP: Duration = Duration::from_millis(200);
 /// The fields of `metadata` that mean the same in each run, apart from the object's name.
 const METADATA: [&str; 3] = ["labels", "annotations", "finalizers"];
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const OWNERS: &str = "/metadata/ownerReferences";
 const APPLY: &str = "application/apply-patch";
 const PATCH_KEYS: [(PatchKind, &str); 3] =
     [(PatchKind::Json, "json"), (PatchKind::Merge, "merge"), (PatchKind::Strategic, "strategic")];
@@ -81,7 +82,7 @@ impl Write {
         match sent {
             Some((PatchKind::Json, key)) => {
                 let is_local = |path: &Value| *path == "/metadata/resourceVersion" || *path == "/metadata/uid";
-                let operations = self.body.as_array().into_iter().flatten();
+                let operations = self.body.as_array().into_iter().flatten().filter(|one| !is_for_owners(one));
                 (key, operations.filter(|operation| !operation.get("path").is_some_and(is_local)).cloned().collect())
             }
             Some((_, key)) => (key, portable(&self.body, has_status)),
@@ -99,6 +100,18 @@ impl Write {
                 (if self.group.is_empty() || self.group == "apps" { "strategic" } else { "merge" }, part)
             }
         }
+    }
+
+    /// Whether the body gives the object other owners, or none.
+    fn changes_owners(&self) -> bool {
+        if let Some(operations) = self.body.as_array() {
+            return operations.iter().any(is_for_owners);
+        }
+        let sent = self.body.pointer(OWNERS);
+        let is_stated = sent.is_some() || self.verb == "update";
+        let stored = self.before.pointer(OWNERS).and_then(Value::as_array).filter(|owners| !owners.is_empty());
+        let new = sent.and_then(Value::as_array).filter(|owners| !owners.is_empty());
+        self.subresource.is_empty() && is_stated && new != stored
     }
 
     fn deletion(&self) -> Value {
@@ -154,6 +167,9 @@ impl Converter<'_> {
         let is_generated = !PartialObjectMetadata::of(&write.before).metadata().generate_name().is_empty();
         // The pods of a StatefulSet have a `generateName`, too, but also an ordinal.
         let has_ordinal = write.name.rsplit('-').next().is_some_and(|end| end.len() < 5 && end.parse::<u16>().is_ok());
+        let is_terminating = PartialObjectMetadata::of(&write.before).metadata().deletion_timestamp().is_some();
+        let is_unrepeatable =
+            write.verb == "create" || matches!(&*write.subresource, "proxy" | "approval" | "finalize");
 
         if is_generated && !has_ordinal && history.is_none() {
             self.remark(format!("No step has the {} of {}, whose name is generated.", write.verb, write.object()));
@@ -164,21 +180,24 @@ impl Converter<'_> {
             self.create(write);
             self.objects.insert(key, if is_apply { History::Applied(write.manager.clone()) } else { History::Created });
         } else if write.verb == "delete" || write.subresource == "eviction" {
-            self.push(write, "delete", write.deletion());
+            // A run settles after each step, so the object of a second deletion is gone by then.
+            if !is_terminating {
+                self.push(write, "delete", write.deletion());
+            }
             self.objects.insert(key, History::Deleted);
-        } else if write.verb == "create" || write.subresource == "proxy" {
+        } else if is_unrepeatable {
             self.remark(format!("No step has the {} of {}.", write.subresource, write.object()));
         } else if is_whole && is_apply && history == Some(&History::Applied(write.manager.clone())) {
             self.push(write, "apply", write.manifest());
         } else {
             self.patch(write);
         }
+        if write.changes_owners() {
+            self.remark(format!("No step sets the owners of {}, whose uids differ in each run.", write.object()));
+        }
     }
 
     fn create(&mut self, write: &Write) {
-        if !PartialObjectMetadata::of(&write.body).metadata().owner_references().is_empty() {
-            self.remark(format!("No step sets the owners of {}, whose uids differ in each run.", write.object()));
-        }
         let is_close = self.last_creation.is_some_and(|earlier| write.at - earlier < SAME_STEP);
         match self.recording.steps.last_mut().and_then(|step| step.get_mut("apply")).filter(|_| is_close) {
             Some(Value::Array(objects)) => objects.push(write.manifest()),
@@ -218,6 +237,11 @@ impl Converter<'_> {
             self.recording.remarks.push(text);
         }
     }
+}
+
+/// Whether an operation of a JSON patch concerns owner references.
+fn is_for_owners(operation: &Value) -> bool {
+    operation.get("path").and_then(Value::as_str).is_some_and(|path| path.starts_with(OWNERS))
 }
 
 /// An object or a patch without what the API server sets. It has only the status, or all but that.
@@ -308,6 +332,44 @@ mod tests {
             json!({"apply": shop("a")}),
         ];
         assert_eq!(convert(writes, "other").steps, expected);
+    }
+
+    #[test]
+    fn the_deletion_of_a_terminating_object_is_no_step() {
+        let present = json!({"metadata": {"name": "a"}});
+        let terminating = json!({"metadata": {"name": "a", "deletionTimestamp": "2026-01-02T03:04:05Z"}});
+        let writes = vec![write("delete", present, Value::Null), write("delete", terminating, Value::Null)];
+        assert_eq!(convert(writes, "default").steps, [json!({"delete": "shops.example.com/a"})]);
+    }
+
+    #[test]
+    fn a_change_of_owners_is_named_and_is_no_step() {
+        let free = json!({"metadata": {"name": "a"}});
+        let owned = json!({"metadata": {"name": "a", "ownerReferences": [{"uid": "1"}]}});
+        let patch = |kind: PatchKind, body: Value| Write {
+            media_type: kind.media_type().into(),
+            ..write("patch", free.clone(), body)
+        };
+        let changes = [
+            patch(PatchKind::Merge, owned.clone()),
+            patch(PatchKind::Json, json!([{"op": "add", "path": OWNERS, "value": [{"uid": "1"}]}])),
+            write("update", owned.clone(), free.clone()),
+        ];
+        for change in changes {
+            let recording = convert(vec![change], "default");
+            assert!(recording.steps.is_empty(), "{:?}", recording.steps);
+            assert!(recording.remarks[0].starts_with("No step sets the owners of"), "{:?}", recording.remarks);
+        }
+
+        assert!(convert(vec![write("update", owned.clone(), owned)], "default").remarks.is_empty());
+    }
+
+    #[test]
+    fn an_approval_is_named() {
+        let pending = json!({"metadata": {"name": "a"}});
+        let approved = json!({"status": {"conditions": [{"type": "Approved"}]}});
+        let approval = Write { subresource: "approval".into(), ..write("update", pending, approved) };
+        assert_eq!(convert(vec![approval], "default").remarks, ["No step has the approval of shops.example.com/a."]);
     }
 
     #[test]

@@ -89,6 +89,14 @@ fn a_sample_with_an_empty_spec_is_used_and_a_refused_one_is_named() {
 }
 
 #[test]
+fn a_mistake_in_the_syntax_of_the_only_sample_is_named() {
+    let Some(user) = developer() else { return };
+    fs::write(user.path("config/samples/example_v1_shop.yaml"), "kind: Shop\nspec:\n  size: 1\n city: Oslo\n").unwrap();
+    let (_, errors) = run(&user, "kelson check", 2);
+    assert!(errors.contains("correct config/samples/example_v1_shop.yaml, which is no manifest"), "{errors}");
+}
+
+#[test]
 fn a_bug_is_found_without_a_scenario_and_the_printed_command_repeats_it() {
     let Some(user) = developer() else { return };
     let (output, errors) = run(&user, &format!("kelson check --faults crash --fail-fast {QUICK}"), 1);
@@ -96,6 +104,7 @@ fn a_bug_is_found_without_a_scenario_and_the_printed_command_repeats_it() {
     assert!(errors.contains("- name: scale-size"), "{errors}");
     assert_eq!(report["failures"][0]["findings"][0]["object"], "ConfigMap default/sample-parcel", "{report}");
     assert!(output.contains("No step creates a Van") && output.contains("ended before the case grow-disk"), "{report}");
+    assert_eq!(report["notTried"][1], "No step changes other fields of the Shop than disk, floor, size.");
 
     run(&user, report["failures"][0]["repeat"].as_str().unwrap(), 1);
 }

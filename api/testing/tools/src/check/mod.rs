@@ -108,7 +108,8 @@ async fn check(options: &CheckOptions<'_>, folder: &CheckFolder) -> Result<u8> {
 
     report.scenario = prepared.file.map_or("derived from config/".into(), |file| file.display().to_string());
     report.operator = options.operator.unwrap_or("the project's manager").into();
-    report.not_tried.extend(prepared.omissions);
+    // The text of a report has only the first sentences.
+    report.not_tried.splice(..0, prepared.omissions);
     report.notes.extend(unanswered(folder));
     let doubt = if stop.is_cancelled() { Some("the check was interrupted") } else { doubt(&report) };
     let code = if report.failures.is_empty() { 0 } else { FOUND };

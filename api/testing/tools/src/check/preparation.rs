@@ -138,10 +138,10 @@ impl Preparation<'_> {
 }
 
 fn finish(mut draft: Draft, job: Job, omissions: Vec<String>) -> Result<Prepared> {
-    draft.remarks.extend(omissions.iter().cloned());
+    draft.remarks.extend(omissions);
     let text = draft.text()?;
     let scenario = parse(&text, &job.folder).context("the new scenario")?;
-    Ok(Prepared { scenario, job: Job { scenario: text, ..job }, file: None, omissions })
+    Ok(Prepared { scenario, job: Job { scenario: text, ..job }, file: None, omissions: draft.remarks })
 }
 
 /// A file that exists may have been edited, and so is never replaced.

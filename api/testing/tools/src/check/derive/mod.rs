@@ -3,6 +3,7 @@
 mod changes;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -15,7 +16,7 @@ use super::draft::{Draft, relative};
 use super::project::Sample;
 
 /// Adds steps that create the accepted samples, and a case for the deletion and for each change of one.
-/// Returns a sentence on each refused sample.
+/// Returns a sentence on each sample: why it is refused, or which of its fields are changed.
 pub(super) fn complete(
     draft: &mut Draft,
     folder: &Path,
@@ -42,10 +43,20 @@ pub(super) fn complete(
         }
         cases.push(writer.recreation());
         cases.extend(changes.iter().map(|change| writer.change(change)));
+        omissions.push(unchanged_fields(sample, changes));
     }
     draft.set("steps", steps);
     draft.set("cases", cases);
     Ok(omissions)
+}
+
+fn unchanged_fields(sample: &Sample, changes: &[Change]) -> String {
+    let kind = &sample.kind;
+    let fields = Vec::from_iter(BTreeSet::from_iter(changes.iter().map(Change::field)));
+    if fields.is_empty() {
+        return format!("No step changes the spec of the {kind}. Add cases to the scenario that --save writes.");
+    }
+    format!("No step changes other fields of the {kind} than {}.", fields.join(", "))
 }
 
 struct CaseWriter<'a> {

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use kelson_common::sort;
 use kelson_kubectl::manifest;
 use kelson_objects::Object;
@@ -12,11 +12,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::installation::Installation;
+use crate::check::draft::relative;
 use crate::check::kustomize;
 
 const FOLDER: &str = "config/samples";
 /// Each run creates all samples.
 const MAX_SAMPLES: usize = 5;
+/// Most files that are named as unreadable.
+const MAX_UNREADABLE: usize = 3;
 
 /// A custom object, and what its definition says about it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -41,13 +44,10 @@ pub(in crate::check) struct Sample {
 pub(super) fn find(root: &Path, installation: &Installation) -> Result<(Vec<Sample>, Vec<String>)> {
     let advice = "add an object of the project's kinds there, use --record, or write a --scenario";
     ensure!(root.join(FOLDER).is_dir(), "{FOLDER} does not exist; {advice}");
-    // Kustomizations, patches and templates are among the files, and are no manifests.
-    let files = kustomize::files_below(&root.join(FOLDER))?.into_iter();
-    let files = files.filter(|file| file.extension().is_some_and(|ending| ending == "yaml" || ending == "yml"));
-    let manifests = Vec::from_iter(files.filter_map(|file| manifest::read(&file).ok()).flatten());
+    let (manifests, unreadable) = read_all(root)?;
 
     let mut samples: Vec<Sample> = Vec::new();
-    let mut remarks = Vec::new();
+    let mut remarks = Vec::from_iter(unreadable.iter().map(|mistake| format!("No step applies {mistake}")));
     for definition in installation.definitions() {
         let kind = definition.spec().names().kind();
         let of_kind = |one: &manifest::Manifest| Sample::new(definition, one, installation.watched_namespace());
@@ -60,8 +60,32 @@ pub(super) fn find(root: &Path, installation: &Installation) -> Result<(Vec<Samp
             None => remarks.push(format!("No step creates a {kind}, which has no sample in {FOLDER}.")),
         }
     }
+    if let Some(mistake) = unreadable.first().filter(|_| samples.is_empty()) {
+        bail!("there is no usable sample; correct {mistake}");
+    }
     ensure!(!samples.is_empty(), "{FOLDER} has no object of a CustomResourceDefinition in config/; {advice}");
     Ok((samples, remarks))
+}
+
+/// The objects of all files, and the names of some files that have none, each with the reason. Those are no error,
+/// because patches and templates are among the files.
+fn read_all(root: &Path) -> Result<(Vec<manifest::Manifest>, Vec<String>)> {
+    let mut files = kustomize::files_below(&root.join(FOLDER))?;
+    files.retain(|file| file.extension().is_some_and(|ending| ending == "yaml" || ending == "yml"));
+    files.retain(|file| !kustomize::is_kustomization(file));
+
+    let mut manifests = Vec::new();
+    let mut unreadable = Vec::new();
+    for file in files {
+        match manifest::read(&file) {
+            Ok(objects) => manifests.extend(objects),
+            Err(error) => {
+                unreadable.push(format!("{}, which is no manifest: {}", relative(&file, root), error.root_cause()));
+            }
+        }
+    }
+    unreadable.truncate(MAX_UNREADABLE);
+    Ok((manifests, unreadable))
 }
 
 impl Sample {

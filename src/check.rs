@@ -20,6 +20,9 @@ use crate::output::OutputFormat;
 const CLEAN_RUNS: &str = "3";
 const QUIET_PERIOD: &str = "500ms";
 const PATIENCE: &str = "12s";
+/// Flags that choose or report runs, of which `--save` makes none.
+const FLAGS_OF_RUNS: [&str; 9] =
+    ["case", "replay", "faults", "runs", "fail_fast", "timeout", "junit", "html", "log_dir"];
 
 #[derive(Args)]
 pub struct CheckOptions {
@@ -33,7 +36,7 @@ pub struct CheckOptions {
     #[arg(long, requires = "test", conflicts_with_all = ["case", "replay"])]
     record: bool,
     /// Write the derived or recorded scenario into a new file, and check nothing.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["case", "replay", "junit", "html", "log_dir"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = FLAGS_OF_RUNS)]
     save: Option<PathBuf>,
     /// Check only these cases of the scenario.
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]

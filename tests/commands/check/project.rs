@@ -163,6 +163,15 @@ fn an_operator_gets_scripted_answers_and_other_calls_give_hints() {
 }
 
 #[test]
+fn flags_of_runs_are_refused_with_save() {
+    let user = User::new();
+    for flag in ["--faults crash", "--runs 3", "--fail-fast", "--timeout 1m"] {
+        let (_, errors) = run(&user, &format!("kelson check --save scenario.yaml {flag}"), 2);
+        assert!(errors.contains("cannot be used with"), "{errors}");
+    }
+}
+
+#[test]
 fn a_folder_that_is_no_project_is_refused_with_the_remedy() {
     let (_, errors) = run(&User::new(), "kelson check", 2);
     assert!(errors.contains("go to the root of a kubebuilder project, or name a --scenario"), "{errors}");

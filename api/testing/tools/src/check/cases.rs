@@ -40,6 +40,7 @@ pub(super) async fn search_all(
     let began = Instant::now();
     let is_late = || whole.budget.is_some_and(|budget| began.elapsed() >= budget);
     let mut report = Report::default();
+    report.not_tried.extend(left_out(&prepared.scenario.cases, options.cases));
     let mut first_error = None;
     for (number, case) in (1..).zip(&cases) {
         let name = &case.name;
@@ -92,6 +93,20 @@ fn choose<'a>(cases: &'a [Case], names: &[String]) -> Result<Vec<&'a Case>> {
     Ok(cases.iter().filter(|case| names.is_empty() || names.contains(&case.name)).collect())
 }
 
+/// A sentence on the cases that `names` do not choose, if there are any.
+fn left_out(cases: &[Case], names: &[String]) -> Option<String> {
+    let is_left_out = |case: &&Case| !names.is_empty() && !names.contains(&case.name);
+    let others = Vec::from_iter(cases.iter().filter(is_left_out).map(|case| case.name.as_str()));
+    if others.is_empty() {
+        return None;
+    }
+    let mut sentence = format!("{}: --case leaves these out", others.join(", "));
+    if cases.first().filter(is_left_out).is_some() {
+        sentence.push_str(", and with the first one all faults in the common steps");
+    }
+    Some(format!("{sentence}."))
+}
+
 /// Adds the report of a case, without the failures that an earlier case has with the same faults.
 fn join(whole: &mut Report, name: &str, part: Report) {
     whole.clean_runs += part.clean_runs;
@@ -116,5 +131,20 @@ fn join(whole: &mut Report, name: &str, part: Report) {
     for (all, own) in [(&mut whole.not_tried, part.not_tried), (&mut whole.not_compared, part.not_compared)] {
         let new = Vec::from_iter(own.into_iter().filter(|text| !all.contains(text)));
         all.extend(new);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cases_that_are_not_chosen_are_named() {
+        let text = "steps: [{run: a}]\ncases: [{name: grow, steps: [{run: b}]}, {name: shrink, steps: [{run: c}]}]";
+        let cases = Scenario::parse(text, "/".as_ref()).unwrap().cases;
+
+        assert_eq!(left_out(&cases, &[]), None);
+        assert_eq!(left_out(&cases, &["grow".into()]).unwrap(), "shrink: --case leaves these out.");
+        assert!(left_out(&cases, &["shrink".into()]).unwrap().ends_with("all faults in the common steps."));
     }
 }

@@ -6,7 +6,8 @@ use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::config_file::aggregate;
 use kelson_wire::kube::{Body, full};
 use kelson_wire::store::{SizeLimit, StoreError};
-use serde_json::{Map, Value, json};
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes};
 use crate::registry::Resource;
@@ -355,36 +356,43 @@ impl StatusError {
 
     /// The `Status` object.
     pub fn to_value(&self) -> Value {
+        json!(self.document())
+    }
+
+    fn document(&self) -> StatusDocument<'_> {
         let parts = &self.0;
-        let mut details = non_empty([("name", &parts.name), ("group", &parts.group), ("kind", &parts.kind)]);
-        if !parts.causes.is_empty() {
-            let causes = parts.causes.iter().map(|cause| {
-                let members = [("reason", &cause.reason), ("message", &cause.message), ("field", &cause.field)];
-                Value::Object(non_empty(members))
-            });
-            details.insert("causes".into(), causes.collect());
-        }
-        if parts.retry_after > 0 {
-            details.insert("retryAfterSeconds".into(), json!(parts.retry_after));
-        }
+        let causes = parts.causes.iter().map(|cause| CauseDocument {
+            reason: &cause.reason,
+            message: &cause.message,
+            field: &cause.field,
+        });
+        let details = DetailsDocument {
+            name: &parts.name,
+            group: &parts.group,
+            kind: &parts.kind,
+            causes: causes.collect(),
+            retry_after_seconds: (parts.retry_after > 0).then_some(parts.retry_after),
+        };
+        let has_details = parts.has_details || details != DetailsDocument::default();
         let metadata =
             if parts.continue_token.is_empty() { json!({}) } else { json!({"continue": parts.continue_token}) };
-        let mut status = json!({
-            "kind": "Status",
-            "apiVersion": "v1",
-            "metadata": metadata,
-            "status": "Failure",
-            "message": parts.message,
-            "reason": parts.reason,
-            "code": parts.code.as_u16(),
-        });
-        if let (true, Some(fields)) = (parts.reason.is_empty(), status.as_object_mut()) {
-            fields.remove("reason");
+
+        StatusDocument {
+            kind: "Status",
+            api_version: "v1",
+            metadata,
+            status: "Failure",
+            message: &parts.message,
+            reason: &parts.reason,
+            details: has_details.then_some(details),
+            code: parts.code.as_u16(),
         }
-        if parts.has_details || !details.is_empty() {
-            status["details"] = Value::Object(details);
-        }
-        status
+    }
+
+    /// The body of the response. Like that of kube-apiserver, it ends with a line feed.
+    fn body(&self) -> String {
+        // Strings and numbers always serialize.
+        serde_json::to_string(&self.document()).unwrap_or_default() + "\n"
     }
 
     /// Sets the seconds after which the client may try again; 0 for no advice.
@@ -395,7 +403,7 @@ impl StatusError {
 
     /// The HTTP response.
     pub fn response(&self) -> Response<Body> {
-        let mut response = response_with(self.0.code, "application/json", full(self.to_value().to_string()));
+        let mut response = response_with(self.0.code, "application/json", full(self.body()));
         if self.0.retry_after > 0 {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from(self.0.retry_after));
         }
@@ -403,10 +411,46 @@ impl StatusError {
     }
 }
 
-/// An object with the members that are not empty.
-fn non_empty(members: [(&str, &String); 3]) -> Map<String, Value> {
-    let present = members.into_iter().filter(|(_, value)| !value.is_empty());
-    present.map(|(name, value)| (name.to_owned(), json!(value))).collect()
+/// A `Status` with the fields in kube-apiserver's order. The Python client puts the body into its exceptions, and tests
+/// compare that text.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StatusDocument<'a> {
+    kind: &'a str,
+    api_version: &'a str,
+    metadata: Value,
+    status: &'a str,
+    message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    details: Option<DetailsDocument<'a>>,
+    code: u16,
+}
+
+#[derive(Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct DetailsDocument<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    group: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    kind: &'a str,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    causes: Vec<CauseDocument<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_after_seconds: Option<u32>,
+}
+
+#[derive(PartialEq, Serialize)]
+struct CauseDocument<'a> {
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    message: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    field: &'a str,
 }
 
 /// `pods`, or `deployments.apps`.
@@ -471,6 +515,18 @@ pub(crate) fn moved(location: &str) -> Answer {
 mod tests {
     use super::*;
     use crate::registry;
+
+    #[test]
+    fn the_body_of_a_failure_has_the_bytes_of_kube_apiserver() {
+        let body = StatusError::already_exists(&registry::find("apps", "deployments"), "x").body();
+        let expected = concat!(
+            r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","#,
+            r#""message":"deployments.apps \"x\" already exists","reason":"AlreadyExists","#,
+            r#""details":{"name":"x","group":"apps","kind":"deployments"},"code":409}"#,
+            "\n"
+        );
+        assert_eq!(body, expected);
+    }
 
     #[test]
     fn words_are_those_of_kubernetes() {

@@ -7,15 +7,16 @@ mod settings;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use clap::Args;
 use kelson_common::tasks::Tasks;
-use kelson_process::{interval, shutdown, status};
-use kelson_programs::scheduler::{candidate, check_election, configuration, start};
+use kelson_process::{interval, shutdown};
+use kelson_programs::scheduler::{candidate, check_election, configuration_with_own_lease, start};
+use kelson_programs::scheduler_status::SchedulerStatus;
 use kelson_programs::standalone::{parse_gates, wait_for_gates, with_named_gates};
+use kelson_scheduler::Requirements;
 use kelson_scheduler::configuration::LeaderElection;
 
 use crate::client::ClientOptions;
@@ -63,9 +64,12 @@ struct Flags {
     /// Time between two attempts to take or renew the lease [default: 2s].
     #[arg(long, value_name = "DURATION", value_parser = interval::parse_positive)]
     leader_elect_retry_period: Option<Duration>,
-    /// Name of the lease, in the namespace kube-system [default: kube-scheduler].
+    /// Name of the lease [default: kube-scheduler; without the profile default-scheduler, kelson-PROFILE].
     #[arg(long, value_name = "NAME")]
     leader_elect_resource_name: Option<String>,
+    /// Namespace of the lease [default: kube-system].
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    leader_elect_resource_namespace: Option<String>,
 }
 
 impl Flags {
@@ -91,8 +95,9 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
         return print_crds::run(&options.client).await;
     }
     parse_gates(&options.feature_gates)?;
-    let (file, mut settings) = configuration(options.config.as_deref())?;
+    let (file, mut settings) = configuration_with_own_lease(options.config.as_deref())?;
     settings.set_workers(options.workers).map_err(anyhow::Error::msg)?;
+    let namespace = options.election.leader_elect_resource_namespace.take().unwrap_or_else(|| "kube-system".into());
     let lead = options.election.over(file.leader_election.clone())?;
     options.client.kubeconfig = options.client.kubeconfig.or(file.kubeconfig.as_ref().map(PathBuf::from));
     let stop = shutdown::token()?;
@@ -100,10 +105,16 @@ pub async fn run(mut options: Scheduler) -> Result<()> {
 
     let mut tasks = Tasks::default();
     let metrics = settings.new_metrics();
-    let served = metrics.clone();
-    status::start(options.metrics_listen, Arc::new(move || served.text()), &mut tasks)?;
+    let mut requirements = Requirements::new(&settings);
+    if lead.elect {
+        requirements = requirements.with_lease(&namespace, &lead.name);
+    }
+    let status = SchedulerStatus::start(client.clone(), requirements, metrics.clone(), lead.elect, &mut tasks);
+    if let Some(address) = options.metrics_listen {
+        status.serve(address, &mut tasks)?;
+    }
 
-    let election = candidate(&client, &lead);
+    let election = candidate(&client, &lead).map(|election| election.in_namespace(&namespace));
     let asked = client.clone();
     let named = options.feature_gates;
     let gates = async move { with_named_gates(wait_for_gates(&asked).await, &named) };

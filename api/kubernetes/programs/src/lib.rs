@@ -5,6 +5,7 @@
 //! | [`apiserver`] | `kube-apiserver` and `kelson apiserver` |
 //! | [`standalone`] | `kube-controller-manager` and `kube-scheduler` |
 //! | [`scheduler`] | the scheduler's configuration file, leader election and start |
+//! | [`scheduler_status`] | readiness and metrics of `kelson scheduler` |
 //! | [`nodesim`] | `kelson nodesim` |
 //! | [`flags`] | flags in Go's style: tables, parsers and help |
 //! | [`envtest`] | `KELSON_ENVTEST`, `KELSON_FAULTS`, and the version that envtest gets |
@@ -22,4 +23,5 @@ pub mod flags;
 pub mod node_tokens;
 pub mod nodesim;
 pub mod scheduler;
+pub mod scheduler_status;
 pub mod standalone;

@@ -9,7 +9,7 @@ use kelson_controllers::Election;
 use kelson_kube::FeatureGates;
 use kelson_process::interval;
 use kelson_scheduler::configuration::{self, Configuration, LeaderElection};
-use kelson_scheduler::{Metrics, Settings};
+use kelson_scheduler::{DEFAULT_SCHEDULER, Metrics, Settings};
 use kelson_wire::kube::Client;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -19,8 +19,31 @@ use crate::standalone::{scheduler_features, served_gates, with_named_gates};
 
 /// Reads a configuration file; without one everything is kube-scheduler's default.
 pub fn configuration(file: Option<&Path>) -> Result<(Configuration, Settings)> {
+    parse(configuration_tree(file)?, file)
+}
+
+/// Like [`configuration()`], but a scheduler without the default profile has a lease of its own, unless the file names
+/// one. Such a scheduler runs beside kube-scheduler, and would wait for its lease for ever.
+pub fn configuration_with_own_lease(file: Option<&Path>) -> Result<(Configuration, Settings)> {
+    let tree = configuration_tree(file)?;
+    let named_lease = tree.pointer("/leaderElection/resourceName").and_then(Value::as_str);
+    let names_lease = named_lease.is_some_and(|name| !name.is_empty());
+    let (mut file, settings) = parse(tree, file)?;
+
+    let has_default_profile = file.profiles.iter().any(|profile| &*profile.core.name == DEFAULT_SCHEDULER);
+    if !names_lease && !has_default_profile {
+        // The name of a profile can be any text.
+        let profile = file.profiles[0].core.name.to_ascii_lowercase();
+        let words = profile.split(|character: char| !character.is_ascii_alphanumeric());
+        let parts: Vec<&str> = std::iter::once("kelson").chain(words.filter(|word| !word.is_empty())).collect();
+        file.leader_election.name = parts.join("-");
+    }
+    Ok((file, settings))
+}
+
+fn parse(tree: Value, file: Option<&Path>) -> Result<(Configuration, Settings)> {
     let named = file.map_or_else(String::new, |file| format!("--config {}: ", file.display()));
-    let read = configuration::read_extended(configuration_tree(file)?, interval::parse_positive);
+    let read = configuration::read_extended(tree, interval::parse_positive);
     let (file, extensions) = read.map_err(|why| anyhow!("{named}{why}"))?;
     let settings = Settings::from_file(&file, extensions);
     Ok((file, settings))
@@ -107,4 +130,28 @@ pub fn start(
         }
         refusal.map_or(anyhow::Ok(()), Err)
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_scheduler_without_the_default_profile_gets_a_lease_of_its_own() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("scheduler.yaml");
+        for (profiles, named, lease) in [
+            (&[][..], "", "kube-scheduler"),
+            (&["kai-scheduler", "default-scheduler"][..], "", "kube-scheduler"),
+            (&["kai-scheduler"][..], "", "kelson-kai-scheduler"),
+            (&["GPU_batch/", "other"][..], "", "kelson-gpu-batch"),
+            (&["kai-scheduler"][..], "kube-scheduler", "kube-scheduler"),
+        ] {
+            let profiles: Vec<Value> = profiles.iter().map(|name| json!({"schedulerName": name})).collect();
+            let file = json!({"apiVersion": configuration::VERSION, "kind": "KubeSchedulerConfiguration",
+                "profiles": profiles, "leaderElection": {"resourceName": named}});
+            std::fs::write(&path, file.to_string()).unwrap();
+            assert_eq!(configuration_with_own_lease(Some(&path)).unwrap().0.leader_election.name, lease);
+        }
+    }
 }

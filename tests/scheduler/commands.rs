@@ -119,7 +119,7 @@ fn the_scheduler_tells_what_it_did_and_why() {
 }
 
 /// Response body for a URL.
-fn http_get(url: &str) -> String {
+pub(super) fn http_get(url: &str) -> String {
     use std::io::{Read, Write};
     let (host, path) = url.trim_start_matches("http://").split_once('/').expect("a path");
     let mut stream = std::net::TcpStream::connect(host).expect("it listens");

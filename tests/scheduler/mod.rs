@@ -1,5 +1,6 @@
 //! The scheduler as a separate process: killed at random moments, and on an unmodified kube-apiserver.
 
+mod chart;
 mod commands;
 mod devices;
 mod kills;

@@ -29,6 +29,13 @@ featureGates: {}
 ownerKinds: []
 logLevel: info
 
+# Fractions of GPUs on real nodes. The other fields are those of the argument gpuSharing of the plugin Queues.
+gpuSharing:
+  enabled: false
+  image: debian:stable-slim
+  runtimeClassName: nvidia
+  cdi: false
+
 metrics:
   # "[::]" for pods with IPv6.
   address: 0.0.0.0

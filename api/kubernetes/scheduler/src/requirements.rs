@@ -134,9 +134,10 @@ impl Requirements {
         }
         if let Some(sharing) = settings.extensions.queues().and_then(|queues| queues.gpu_sharing.as_ref()) {
             let namespace = sharing.namespace.clone();
-            let right = Right { gvr: Gvr::PODS, subresource: "", verb: "create", namespace, name: String::new() };
-            all.push(Requirement::Right(right));
+            let reserve = Right { gvr: Gvr::PODS, subresource: "", verb: "create", namespace, name: String::new() };
+            all.push(Requirement::Right(reserve));
         }
+
         let mut profiles = settings.config.profiles.iter().map(|profile| &*profile.core.name);
         let own_profile = profiles.find(|name| *name != DEFAULT_SCHEDULER).map(String::from);
         Requirements { open: all.clone(), all, own_profile }

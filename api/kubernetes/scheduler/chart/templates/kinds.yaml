@@ -16,7 +16,7 @@ A replaced CRD of KAI would lose fields of its objects. A deleted CRD would take
 {{- $isInstalled = or (empty $existing) $isOwn }}
 {{- end }}
 {{- if $isInstalled }}
-{{- $keep := dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false" }}
+{{- $keep := include "kelson.keep" $ | fromJson }}
 ---
 {{ merge . (dict "metadata" (dict "annotations" $keep)) | toYaml }}
 {{- end }}

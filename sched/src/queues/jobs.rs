@@ -83,6 +83,8 @@ pub struct Member {
     /// Equal for pods that fit on the same nodes.
     pub shape: u64,
     pub role: Role,
+    /// Another pod takes its place after an eviction. Only such a pod can be moved.
+    pub is_replaceable: bool,
     /// Time of creation of the job.
     pub created: u64,
     pub started: u64,
@@ -112,6 +114,7 @@ impl Member {
             stage: Stage::Waiting,
             shape,
             role: Role::default(),
+            is_replaceable: true,
             created: 0,
             started: 0,
             deadline: None,

@@ -111,7 +111,7 @@ impl Rights {
     fn may_move(&self, victim: &Victim) -> bool {
         let is_smaller = self.moves_below.is_none_or(|bound| victim.request.0 < bound.0);
         is_smaller
-            && !victim.has_devices
+            && victim.is_movable
             && !self.unmovable.contains(&victim.job)
             && (self.means.moves == Moves::Only || self.movable_queues.contains(&victim.queue))
     }

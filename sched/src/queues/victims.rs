@@ -43,8 +43,8 @@ pub(super) struct Victim {
     pub is_starting: bool,
     /// The pods run in the reservation of the claimant.
     pub is_borrower: bool,
-    /// A pod has claims. A trial cannot tell where the new claims of its replacement would fit.
-    pub has_devices: bool,
+    /// Each pod gets a replacement, and has no claims: a trial cannot tell where new claims would fit.
+    pub is_movable: bool,
 }
 
 impl Victim {
@@ -70,7 +70,8 @@ impl Victim {
             started: members().map(|one| one.started).min()?,
             is_surplus: remaining.take(pods.len() + 1).count() > pods.len(),
             is_starting: members().all(|one| one.is_starting),
-            has_devices: members().any(|one| one.pod.class.template.has_devices()),
+            is_movable: members()
+                .all(|one| !one.pod.class.template.has_devices() && (one.is_replaceable || one.is_starting)),
             is_borrower: members().all(|one| one.lender == Some(claimant.pods[0].id)),
         })
     }

@@ -212,7 +212,8 @@ def waiting_pod(name: str, job: Json, task: Json, has_subgroups: bool) -> Json:
         "volumes": [{"name": claim, "persistentVolumeClaim": {"claimName": claim}} for claim in volumes],
     }
     identity = {"name": name, "namespace": namespace_of(job), "uid": name}
-    metadata = identity | {"labels": labels, "annotations": annotations}
+    owner = {"apiVersion": "example.com/v1", "kind": "Table", "name": job["Name"], "controller": True}
+    metadata = identity | {"labels": labels, "annotations": annotations, "ownerReferences": [owner]}
     return manifest("v1", "Pod", metadata, spec=spec, status={"phase": "Pending"})
 
 

@@ -68,6 +68,8 @@ pub struct PodView {
     pub gpu_role: Option<Arc<GpuRole>>,
     /// Controller of the pod, if default spread constraints use its selector.
     pub owner: Option<Arc<Owner>>,
+    /// A controller owns the pod, and can create a replacement.
+    pub has_controller: bool,
     pub lineage: Option<Arc<Lineage>>,
     /// Extended resources of the containers, which devices may provide. Empty for a bound pod.
     pub extended: Box<[ContainerResource]>,
@@ -281,6 +283,7 @@ impl From<raw::Pod<'_>> for PodView {
             gpu_role: GpuRole::of(&pod, &template.requests.resources),
             template: TEMPLATES.share(template),
             owner: owner(&pod.metadata),
+            has_controller: pod.metadata.owner_references.iter().any(|reference| reference.controller),
             terms: JobTerms::of_pod(&pod.metadata, &pod.spec),
             extended,
             names_extended_claim: false,

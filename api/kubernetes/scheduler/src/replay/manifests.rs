@@ -67,7 +67,9 @@ pub(super) fn pod_group(name: &str, pods: usize, pod: &TracePod) -> Value {
 
 /// Returns a pod, and its claim if GPUs are shared.
 pub(super) fn pod(name: &str, group: Option<&str>, wanted: &TracePod, is_shared: bool) -> (Pod, Option<Value>) {
-    let metadata = json!({"name": name, "namespace": NAMESPACE, "uid": name});
+    // An evicted job is submitted again, as by a controller.
+    let submitter = json!({"apiVersion": "replay.example/v1", "kind": "Trace", "name": "trace", "controller": true});
+    let metadata = json!({"name": name, "namespace": NAMESPACE, "uid": name, "ownerReferences": [submitter]});
     let gpus = if is_shared { 0 } else { wanted.gpus };
     let mut pod = Pod::from(json!({"metadata": metadata, "spec": {
         "priority": wanted.priority, "activeDeadlineSeconds": wanted.time_limit,

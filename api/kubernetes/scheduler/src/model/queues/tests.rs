@@ -265,3 +265,22 @@ fn the_late_replacement_of_backfill_does_not_evict_the_holder_at_once() {
     world.now += 3_600_000;
     assert_eq!(world.settle(), "again");
 }
+
+#[test]
+fn a_pod_is_moved_only_if_a_controller_replaces_it() {
+    for (has_controller, expected) in [(false, 0), (true, 1)] {
+        let mut world = World::new(2);
+        world.node("other", 2, false);
+        for (name, node) in [("a1", "n"), ("a2", "other")] {
+            let mut running = pod(name, "a", 1);
+            let owner = json!({"apiVersion": "example.com/v1", "kind": "Run", "name": name, "controller": true});
+            running["metadata"]["ownerReferences"] = if has_controller { json!([owner]) } else { json!([]) };
+            running["spec"]["nodeName"] = node.into();
+            world.add(running);
+        }
+        world.add(pod("large", "b", 2));
+        world.settle();
+        let evicted = ["a1", "a2"].iter().filter(|name| !world.pods.contains_key(**name)).count();
+        assert_eq!(evicted, expected, "with a controller: {has_controller}");
+    }
+}

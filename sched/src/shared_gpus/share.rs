@@ -45,7 +45,7 @@ pub struct GpuShare {
     pub size: ShareSize,
     /// Number of GPUs. It is 0 for a request that no node can meet.
     pub devices: u16,
-    /// Why the pod could not be told its GPUs. Only simulated nodes take it then.
+    /// Why the pod could not get the IDs of its GPUs. Only simulated nodes take it then.
     pub obstacle: Option<Arc<str>>,
 }
 

@@ -203,7 +203,7 @@ def play(player: list[str], scenarios: list[Json], folder: Path) -> dict[str, Js
     given, results = folder / "scenarios.json", folder / "outcomes.json"
     given.write_text(json.dumps(scenarios))
     variables = os.environ | {"KELSON_TEST_SCENARIOS": str(given), "KELSON_TEST_OUTCOMES": str(results)}
-    command = [*player, "--ignored", "--exact", PLAYER]
+    command = [*player, "--exact", PLAYER]
     run = subprocess.run(command, env=variables, cwd=REPOSITORY, capture_output=True, text=True, check=False)
     if run.returncode:
         sys.exit(run.stdout + run.stderr)

@@ -202,7 +202,7 @@ impl Driver {
             tokio::select! {
                 () = self.inbox.arrived() => {}
                 () = self.grouper.wait() => {}
-                () = tokio::time::sleep_until(deadline) => {}
+                () = clock::sleep_at_least("the start of the pod grouper", deadline, None) => {}
             }
             self.apply_updates();
         }

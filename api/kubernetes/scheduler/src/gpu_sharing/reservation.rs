@@ -13,7 +13,7 @@ use crate::raw;
 
 /// The label `app` of reservations, and the namespace of those that KAI has made.
 pub const APP: &str = "kai-resource-reservation";
-/// The user `nobody`.
+/// The conventional ID of the user without any rights.
 const USER: u32 = 65534;
 
 pub fn name(group: &str) -> String {

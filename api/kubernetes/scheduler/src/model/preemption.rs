@@ -205,7 +205,7 @@ impl Model {
         self.has_changed_budget = true;
     }
 
-    /// Tells the core which pods queues protect, and which pods budgets list as disrupted. It takes a pass over all
+    /// Gives the core the pods that queues protect, and those that budgets list as disrupted. It takes a pass over all
     /// pods if there are any.
     pub(super) fn update_disrupted_pods(&mut self) {
         if self.queues.is_enabled {

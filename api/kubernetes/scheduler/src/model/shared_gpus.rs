@@ -118,7 +118,7 @@ impl Model {
         Some(share)
     }
 
-    /// Tells the cluster the GPUs of a bound pod.
+    /// Records the GPUs of a bound pod in the cluster.
     pub(super) fn confirm_shared_gpus(&mut self, id: PodId, view: &PodView) {
         if let Some(GpuRole::Sharer { groups, .. }) = view.gpu_role.as_deref()
             && !groups.is_empty()

@@ -42,7 +42,7 @@ impl Model {
         group.waiting.iter().copied().filter(move |id| self.misfit(group, *id).is_none())
     }
 
-    /// Tells the waiting pods that belong to no subgroup so. The others are scheduled without them.
+    /// Reports the waiting pods that belong to no subgroup. The others are scheduled without them.
     pub(super) fn report_misfits(&mut self, entry: PodId) {
         let Some(group) = self.pod_groups.get(entry) else { return };
         let misfits: Vec<_> = group.waiting.iter().filter_map(|id| Some((*id, self.misfit(group, *id)?))).collect();

@@ -154,7 +154,7 @@ impl Mapping {
         self.sources.iter().any(|source| source.name == name)
     }
 
-    /// The columns that a file needs for this mapping. The first one tells it from other files.
+    /// The columns that a file needs for this mapping. The first one distinguishes it from other files.
     pub fn columns(&self) -> Vec<&str> {
         let key = self.subject.required()[0];
         let (first, others): (Vec<_>, Vec<_>) = self.sources.iter().partition(|source| source.name == key);

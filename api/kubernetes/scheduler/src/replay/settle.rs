@@ -2,6 +2,7 @@
 //! time. An evicted pod ends at once, and is created again.
 
 use std::collections::BTreeMap;
+use std::env::var_os;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -171,17 +172,52 @@ fn play(scenario: &Scenario) -> Result<Value, String> {
     Ok(json!({"pods": pods}))
 }
 
-#[test]
-#[ignore = "the suite kai-tables gives it scenarios, and judges the outcomes"]
-fn tables_are_played() {
-    let path = |variable| std::env::var_os(variable).expect(variable);
-    let text = std::fs::read(path("KELSON_TEST_SCENARIOS")).unwrap();
-    let scenarios: Vec<Scenario> = serde_json::from_slice(&text).unwrap();
-    let mut outcomes = BTreeMap::new();
-    for scenario in &scenarios {
-        let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
-        let outcome = played.unwrap_or_else(|panic| Err(format!("panic: {:?}", panic.downcast_ref::<String>())));
-        outcomes.insert(&scenario.name, outcome.unwrap_or_else(|error| json!({"error": error})));
+/// A queue has borrowed the only GPU, and the queue with the quota asks for it.
+fn reclaim_of_one_gpu() -> Scenario {
+    let queue = |name: &str, quota: u32| {
+        let spec = json!({"resources": {"gpu": {"quota": quota, "limit": -1}}});
+        json!({"apiVersion": "scheduling.run.ai/v2", "kind": "Queue", "metadata": {"name": name}, "spec": spec})
+    };
+    let pod = |name: &str, node: &str| {
+        let metadata = json!({"name": name, "namespace": "d", "uid": name, "labels": {"kai.scheduler/queue": name}});
+        let containers = json!([{"resources": {"limits": {"nvidia.com/gpu": 1}}}]);
+        json!({"metadata": metadata, "spec": {"nodeName": node, "containers": containers}})
+    };
+    let given = |name: &str, node: &str| GivenPod {
+        created: 0,
+        initial: pod(name, node),
+        replacement: Some(pod(name, "")),
+        terminates: false,
+        claims: Vec::new(),
+    };
+    let status = json!({"allocatable": {"pods": "9", "nvidia.com/gpu": 1}});
+    let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "status": status});
+    let profile = json!({"plugins": {"multiPoint": {"enabled": [{"name": "Queues"}]}}});
+    Scenario {
+        name: "reclaim".into(),
+        configuration: json!({"apiVersion": configuration::VERSION, "kind": configuration::KIND, "profiles": [profile]}),
+        objects: vec![node, queue("borrower", 0), queue("owner", 1)],
+        pods: vec![given("borrower", "n"), given("owner", "")],
+        start: 1000,
+        duration: 2000,
     }
-    std::fs::write(path("KELSON_TEST_OUTCOMES"), serde_json::to_vec(&outcomes).unwrap()).unwrap();
+}
+
+/// Checks the player. The suite `kai-tables` then names a file of further scenarios, and judges their outcomes.
+#[test]
+fn tables_are_played() {
+    let pods = &play(&reclaim_of_one_gpu()).unwrap()["pods"];
+    assert_eq!((&pods["owner"]["node"], &pods["owner"]["evictions"]), (&json!("n"), &json!(0)));
+    assert_eq!((&pods["borrower"]["node"], &pods["borrower"]["evictions"]), (&json!(""), &json!(1)));
+
+    if let Some((given, results)) = var_os("KELSON_TEST_SCENARIOS").zip(var_os("KELSON_TEST_OUTCOMES")) {
+        let scenarios: Vec<Scenario> = serde_json::from_slice(&std::fs::read(given).unwrap()).unwrap();
+        let mut outcomes = BTreeMap::new();
+        for scenario in &scenarios {
+            let played = catch_unwind(AssertUnwindSafe(|| play(scenario)));
+            let outcome = played.unwrap_or_else(|panic| Err(format!("panic: {:?}", panic.downcast_ref::<String>())));
+            outcomes.insert(&scenario.name, outcome.unwrap_or_else(|error| json!({"error": error})));
+        }
+        std::fs::write(results, serde_json::to_vec(&outcomes).unwrap()).unwrap();
+    }
 }

@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::{Client, Delta, Keyed, OwnerReference};
 use rustc_hash::{FxHashMap, FxHashSet};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use crate::binding::DEFAULT_SCHEDULER;
 use crate::grouper::controller::groups::{Answer, Assignment, Group, GroupName};
@@ -221,7 +221,7 @@ impl Grouper {
         let next_retry = self.next_retry;
         let retry = async {
             match next_retry {
-                Some(at) => tokio::time::sleep_until(at).await,
+                Some(at) => clock::sleep_at_least("a retry of the pod grouper", at, None).await,
                 None => std::future::pending().await,
             }
         };

@@ -23,11 +23,11 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::{ApiError, Cache, Client, Delta, Gvr, ListParams, Reflector};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use self::recording::Recording;
@@ -139,10 +139,9 @@ impl Shadow {
     /// Ends after `length`, or when the recording is full.
     #[inline(never)]
     pub fn wait(&self, length: Option<Duration>) -> BoxFuture<'_, ()> {
-        let full = self.full.cancelled();
-        match length {
-            Some(length) => Box::pin(tokio::time::timeout(length, full).map(drop)),
-            None => Box::pin(full),
+        match length.and_then(|length| Instant::now().checked_add(length)) {
+            Some(end) => Box::pin(self.full.run_until_cancelled(clock::sleep_until("a shadow", end)).map(drop)),
+            None => Box::pin(self.full.cancelled()),
         }
     }
 

@@ -123,7 +123,8 @@ class Connection:
     def exchange(self, method: str, path: str, body: Any, kind: str, accept: str = "*/*") -> tuple[int, bytes]:
         """Returns status code and body. A body that is no string is sent as JSON."""
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": kind, "Accept": accept}
-        self.http.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
+        text = body if body is None or isinstance(body, str) else json.dumps(body)
+        self.http.request(method, path, text and text.encode(), headers)
         response = self.http.getresponse()
         return response.status, response.read()
 

@@ -50,7 +50,7 @@ def ray_job(cluster: Cluster, kai: Path) -> Gang:
 
 def leader_worker_set(cluster: Cluster, kai: Path) -> Gang:
     """Five pods in segments of three and two. The example leaves out the scheduler, the queue and the GPUs."""
-    manifest = example(cluster, kai / "docs/topology/segments.md", "lws-segmented")
+    manifest = example(cluster, kai / "docs" / "topology/segments.md", "lws-segmented")
     manifest["metadata"]["labels"] = {"kai.scheduler/queue": QUEUE}
     for role in ("leaderTemplate", "workerTemplate"):
         spec = manifest["spec"]["leaderWorkerTemplate"][role]["spec"]

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use kelson_objects::documents::ApiResourceList;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::{ApiError, Cache, Client, Gvr, OwnerReference, Reflector};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use crate::grouper::workload::Workload;
 use crate::kinds::QUEUED_GROUPS;

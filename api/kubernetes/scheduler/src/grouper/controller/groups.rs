@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::{Delta, Keyed};
 use tokio::task::JoinError;
-use tokio::time::Instant;
 
 use crate::grouper::controller::{Grouper, RETRY_PERIOD, Uid};
 use crate::grouper::derivation::{Grouping, derive};

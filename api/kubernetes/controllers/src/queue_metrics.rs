@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use kelson_common::prometheus::{Kind, TextWriter};
-use kelson_wire::kube::work_queue::{Durations, QueueStatistics};
+use kelson_common::prometheus::TextWriter;
+use kelson_wire::kube::queue_metrics;
+use kelson_wire::kube::work_queue::QueueStatistics;
 use parking_lot::Mutex;
 
 use crate::controller::AnyController;
@@ -28,23 +29,5 @@ pub(crate) fn write(text: &mut String) {
         let name = free.find(|name| !queues.contains_key(name)).unwrap_or_default();
         queues.insert(name, owner.work_queue().statistics());
     }
-    let mut writer = TextWriter::new(text);
-    let mut number = |metric, kind, help, value: fn(&QueueStatistics) -> u64| {
-        writer.describe(metric, kind, help);
-        for (name, queue) in &queues {
-            writer.sample(metric, &[("name", name)], value(queue));
-        }
-    };
-    number("workqueue_depth", Kind::Gauge, "Keys that wait.", |queue| queue.depth as u64);
-    number("workqueue_adds_total", Kind::Counter, "Keys that were added.", |queue| queue.adds);
-    number("workqueue_retries_total", Kind::Counter, "Runs that failed and are repeated.", |queue| queue.retries);
-    let mut times = |metric, help, value: fn(&QueueStatistics) -> &Durations| {
-        writer.describe(metric, Kind::Histogram, help);
-        for (name, queue) in &queues {
-            let Durations { buckets, count, seconds } = *value(queue);
-            writer.histogram(metric, &[("name", name)], Durations::BOUNDS.into_iter().zip(buckets), count, seconds);
-        }
-    };
-    times("workqueue_queue_duration_seconds", "Time for which keys waited.", |queue| &queue.waits);
-    times("workqueue_work_duration_seconds", "Duration of runs.", |queue| &queue.runs);
+    queue_metrics::write(&mut TextWriter::new(text), &queues);
 }

@@ -13,6 +13,7 @@ pub mod file;
 pub mod flags;
 pub mod json;
 pub mod json_value;
+pub mod process_metrics;
 pub mod prometheus;
 #[cfg(test)]
 mod recorded;

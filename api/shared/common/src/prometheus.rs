@@ -1,6 +1,8 @@
 //! Writer for Prometheus' text exposition format, version 0.0.4.
 
 use std::fmt::{self, Display, Write};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 /// Media type of the format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -111,6 +113,41 @@ impl<'a> TextWriter<'a> {
     }
 }
 
+/// A histogram of durations that threads share without a lock. Each call gets its `N` upper bounds, in seconds.
+#[derive(Debug)]
+pub struct DurationHistogram<const N: usize> {
+    buckets: [AtomicU64; N],
+    /// Observations above all bounds.
+    above: AtomicU64,
+    nanoseconds: AtomicU64,
+}
+
+impl<const N: usize> Default for DurationHistogram<N> {
+    fn default() -> Self {
+        let buckets = [const { AtomicU64::new(0) }; N];
+        Self { buckets, above: AtomicU64::new(0), nanoseconds: AtomicU64::new(0) }
+    }
+}
+
+impl<const N: usize> DurationHistogram<N> {
+    pub fn observe(&self, bounds: &[f64; N], took: Duration) {
+        let seconds = took.as_secs_f64();
+        let bucket = bounds.iter().position(|bound| seconds <= *bound);
+        bucket.map_or(&self.above, |bucket| &self.buckets[bucket]).fetch_add(1, Relaxed);
+        self.nanoseconds.fetch_add(u64::try_from(took.as_nanos()).unwrap_or(u64::MAX), Relaxed);
+    }
+
+    /// Writes the samples of the metric described last, or nothing before the first observation.
+    pub fn write(&self, page: &mut TextWriter, name: &str, labels: Labels, bounds: &[f64; N]) {
+        let counts = self.buckets.each_ref().map(|count| count.load(Relaxed));
+        let count = counts.iter().sum::<u64>() + self.above.load(Relaxed);
+        if count > 0 {
+            let seconds = self.nanoseconds.load(Relaxed) as f64 / 1e9;
+            page.histogram(name, labels, bounds.iter().copied().zip(counts), count, seconds);
+        }
+    }
+}
+
 /// Escapes what is written as the value of a label.
 struct Escaped<'a>(&'a mut String);
 
@@ -171,6 +208,24 @@ mod tests {
         assert_eq!(
             text,
             "x_bucket{a=\"1\",le=\"0.5\"} 0\nx_bucket{a=\"1\",le=\"+Inf\"} 0\nx_sum{a=\"1\"} 0\nx_count{a=\"1\"} 0\n"
+        );
+    }
+
+    #[test]
+    fn a_shared_histogram_appears_with_its_first_observation() {
+        const BOUNDS: [f64; 2] = [0.5, 1.0];
+        let histogram = DurationHistogram::default();
+        let mut text = String::new();
+        histogram.write(&mut TextWriter::new(&mut text), "x", &[], &BOUNDS);
+        assert_eq!(text, "");
+
+        for milliseconds in [500, 750, 2000] {
+            histogram.observe(&BOUNDS, Duration::from_millis(milliseconds));
+        }
+        histogram.write(&mut TextWriter::new(&mut text), "x", &[], &BOUNDS);
+        assert_eq!(
+            text,
+            "x_bucket{le=\"0.5\"} 1\nx_bucket{le=\"1\"} 2\nx_bucket{le=\"+Inf\"} 3\nx_sum 3.25\nx_count 3\n"
         );
     }
 

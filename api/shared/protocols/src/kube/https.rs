@@ -19,6 +19,7 @@ use parking_lot::RwLock;
 use rustls::pki_types::ServerName;
 use tower::ServiceExt;
 
+use super::client_metrics::ClientMetrics;
 use super::credential_plugin::Credential;
 use super::kubeconfig::Kubeconfig;
 use super::transport::{Body, BoxError, Transport};
@@ -64,6 +65,7 @@ pub struct Https {
     session: RwLock<Arc<Session>>,
     /// Held while credentials are renewed, so that one plugin runs at a time.
     renewal: tokio::sync::Mutex<()>,
+    metrics: Arc<ClientMetrics>,
 }
 
 /// Connections with one client certificate.
@@ -195,8 +197,12 @@ impl Https {
             key: config.client_key.clone(),
             expires: is_renewed(config).then_some(SystemTime::UNIX_EPOCH),
         };
+        let authority = uri.authority().ok_or("the server URL has no host")?;
+        // The label must not have the credentials of the URL.
+        let host = authority.as_str().rsplit('@').next().unwrap_or_default();
         Ok(Https {
-            authority: uri.authority().ok_or("the server URL has no host")?.clone(),
+            metrics: ClientMetrics::of_host(host),
+            authority: authority.clone(),
             prefix: uri.path().trim_end_matches('/').to_string(),
             impersonation,
             session: RwLock::new(Session::new(Pools::new(config, proxy.as_ref(), &credential)?, credential)?),
@@ -260,10 +266,16 @@ impl Transport for Https {
         if !self.impersonation.is_empty() {
             parts.headers.extend(self.impersonation.clone());
         }
-        let response = match self.call_http2(&session.pools, &parts, &body).await? {
-            Some(response) => response,
-            None => Box::pin(self.call_http1(&session.pools, parts, body)).await?,
-        };
+        let pending = self.metrics.begin(&parts.method);
+        let response: Result<_, BoxError> = async {
+            Ok(match self.call_http2(&session.pools, &parts, &body).await? {
+                Some(response) => response,
+                None => Box::pin(self.call_http1(&session.pools, parts, body)).await?,
+            })
+        }
+        .await;
+        pending.end(response.as_ref().ok().map(http::Response::status));
+        let response = response?;
         if response.status() == http::StatusCode::UNAUTHORIZED {
             session.is_rejected.store(true, Ordering::Relaxed);
         }

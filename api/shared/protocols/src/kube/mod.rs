@@ -7,6 +7,7 @@
 pub mod amount;
 mod cache;
 mod client;
+pub mod client_metrics;
 mod credential_plugin;
 pub mod election;
 mod failure_cause;
@@ -20,6 +21,7 @@ mod node_affinity;
 pub mod pod_requests;
 mod pod_text;
 pub mod quantity;
+pub mod queue_metrics;
 pub mod quota;
 mod recorder;
 mod reflector;

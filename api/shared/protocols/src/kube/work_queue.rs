@@ -84,7 +84,7 @@ impl Durations {
     /// In seconds, as in client-go.
     pub const BOUNDS: [f64; 10] = [1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0];
 
-    fn observe(&mut self, time: Duration) {
+    pub fn observe(&mut self, time: Duration) {
         let seconds = time.as_secs_f64();
         if let Some(index) = Durations::BOUNDS.iter().position(|bound| seconds <= *bound) {
             self.buckets[index] += 1;

@@ -4,6 +4,7 @@ mod peers;
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+use kelson_common::process_metrics;
 pub(crate) use kelson_common::prometheus::CONTENT_TYPE;
 use kelson_common::prometheus::{Kind, Labels, TextWriter, number};
 use kelson_raft::{SYNC_BUCKETS_US, Stats, SyncStats};
@@ -248,74 +249,18 @@ fn services(page: &mut TextWriter, context: &Context) {
     }
 }
 
-/// Maximum number of open files of this process; 0 if it is unknown.
-pub(crate) fn file_limit() -> u64 {
-    let limits = std::fs::read_to_string("/proc/self/limits").unwrap_or_default();
-    limit(&limits, "Max open files").unwrap_or(0)
-}
-
-/// Returns a soft limit. An unlimited value becomes the maximum.
-fn limit(limits: &str, name: &str) -> Option<u64> {
-    let value = limits.lines().find_map(|line| line.strip_prefix(name)?.split_ascii_whitespace().next())?;
-    if value == "unlimited" { Some(u64::MAX) } else { value.parse().ok() }
-}
-
-/// Metrics of the process, from Linux' `/proc`.
+/// Metrics of the process, with the two that only etcd has.
 fn process(page: &mut TextWriter) {
-    // Linux reports process times in units of 10 ms, independent of the kernel's timer.
-    const TICKS: f64 = 100.0;
-    const PAGE_BYTES: u64 = 4096;
-    let read = |name: &str| std::fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
-    let stat = read("stat");
-    // The process name in parentheses may contain any character. The fields after it start with number 3.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_ascii_whitespace().collect();
-    let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<u64>().ok());
-    if let (Some(user), Some(system)) = (field(14), field(15)) {
-        let spent = (user + system) as f64 / TICKS;
-        page.counter("process_cpu_seconds_total", "CPU time spent, in seconds.", spent);
-    }
-    if let Some(bytes) = field(23) {
-        page.gauge("process_virtual_memory_bytes", "Size of the address space in bytes.", bytes);
-    }
-    if let Some(pages) = field(24) {
-        page.gauge("process_resident_memory_bytes", "Memory in use in bytes.", pages * PAGE_BYTES);
-    }
-    let system = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-    let boot = system.lines().find_map(|line| line.strip_prefix("btime ")?.trim().parse::<f64>().ok());
-    if let (Some(boot), Some(start)) = (boot, field(22)) {
-        let at = boot + start as f64 / TICKS;
-        page.gauge("process_start_time_seconds", "Start of the process in seconds since 1970.", at);
-    }
-    if let Ok(files) = std::fs::read_dir("/proc/self/fd") {
-        let files = files.count();
-        page.gauge("process_open_fds", "Open file descriptors.", files);
+    process_metrics::write(page);
+    if let Some(files) = process_metrics::open_files() {
         page.gauge("os_fd_used", "Open file descriptors.", files);
     }
-    let limits = read("limits");
-    if let Some(max) = limit(&limits, "Max open files") {
-        page.gauge("process_max_fds", "Most file descriptors that may be open.", max);
+    if let Some(max) = process_metrics::file_limit() {
         page.gauge("os_fd_limit", "Most file descriptors that may be open.", max);
-    }
-    if let Some(max) = limit(&limits, "Max address space") {
-        let max = number(max as f64);
-        page.gauge("process_virtual_memory_max_bytes", "Largest address space that is allowed, in bytes.", max);
-    }
-    if let Some((received, sent)) = network(&read("net/netstat")) {
-        let help = "Bytes that came over the network to this network namespace.";
-        page.counter("process_network_receive_bytes_total", help, number(received));
-        let help = "Bytes that went over the network from this network namespace.";
-        page.counter("process_network_transmit_bytes_total", help, number(sent));
     }
 }
 
-/// Bytes received and sent. The table has pairs of lines: names, then numbers.
-fn network(table: &str) -> Option<(f64, f64)> {
-    let mut lines = table.lines().filter_map(|line| line.strip_prefix("IpExt:"));
-    let names = lines.next()?;
-    let numbers = lines.next()?;
-    let find = |wanted: &str| {
-        let mut pairs = names.split_ascii_whitespace().zip(numbers.split_ascii_whitespace());
-        pairs.find(|(name, _)| *name == wanted).and_then(|(_, number)| number.parse::<f64>().ok())
-    };
-    Some((find("InOctets")?, find("OutOctets")?))
+/// Maximum number of open files of this process; 0 if it is unknown.
+pub(crate) fn file_limit() -> u64 {
+    process_metrics::file_limit().unwrap_or(0)
 }

@@ -1,8 +1,11 @@
 //! The [`Store`] interface on a node in the same process, without gRPC and without copies.
 
 mod changes;
+mod metrics;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kelson_engine::Error as EngineError;
@@ -14,12 +17,16 @@ use kelson_engine::command::{
 use kelson_raft::{Error, Node};
 use kelson_wire::prefix::prefix_range;
 use kelson_wire::store::{Changes, Got, ListOptions, Listed, Object, Store, StoreError, Written};
+use tokio_util::sync::CancellationToken;
 
+use crate::context::Context;
 use crate::kv::quota::{self, Quota};
 use crate::kv::read_executor::ReadExecutor;
-use crate::options::MIN_TTL;
+use crate::metrics::{Counters, prometheus};
+use crate::options::{MIN_TTL, ServerOptions};
 use crate::{lease, rpc_errors};
 use changes::{LocalWatch, ProgressRequests};
+use metrics::{LocalCall, Method};
 
 /// Maximum number of concurrent large lists.
 const LARGE_LISTS: usize = 8;
@@ -36,15 +43,41 @@ struct Shared {
     reads: ReadExecutor,
     progress_requests: Arc<ProgressRequests>,
     max_request_bytes: usize,
+    /// Has the counters of a measured store, and executes its reads.
+    measured: Option<Context>,
 }
 
 impl LocalStore {
     /// `max_request_bytes`: maximum size of a key and its value (1.5 MiB in etcd). The quota is etcd's default of 2
     /// GiB.
     pub fn new(node: Node, max_request_bytes: usize) -> Self {
+        Self::with_context(node, max_request_bytes, None)
+    }
+
+    /// A store with the quota and the request size of `options`, for a member without a client port. It counts each
+    /// call as the gRPC call that it replaces.
+    pub fn measured(node: Node, options: ServerOptions) -> Self {
+        let quota_bytes = options.quota_bytes;
+        let max_request_bytes = options.max_request_bytes;
+        let options = ServerOptions { max_large_reads: LARGE_LISTS, slow_request: Duration::ZERO, ..options };
+        let context = Context::new(node.clone(), options, CancellationToken::new());
+        Self::with_context(node, max_request_bytes, Some(context)).with_quota(quota_bytes)
+    }
+
+    fn with_context(node: Node, max_request_bytes: usize, measured: Option<Context>) -> Self {
         let reads = ReadExecutor::new(node.clone(), LARGE_LISTS);
-        let shared = Arc::new(Shared { node, reads, progress_requests: Arc::default(), max_request_bytes });
+        let shared = Arc::new(Shared { node, reads, progress_requests: Arc::default(), max_request_bytes, measured });
         Self { shared, quota: Quota::new(0) }
+    }
+
+    /// etcd's page `/metrics` for this member. It is empty unless the store is [measured](LocalStore::measured).
+    pub fn metrics(&self) -> String {
+        self.shared.measured.as_ref().map(prometheus::render).unwrap_or_default()
+    }
+
+    /// Starts to count a call whose keys and values have `bytes`.
+    fn call(&self, method: Method, bytes: usize) -> LocalCall {
+        LocalCall::begin(self.shared.measured.as_ref().map(|context| &context.metrics), method, bytes)
     }
 
     /// Changes the quota, see [`ServerOptions::quota_bytes`](crate::ServerOptions::quota_bytes).
@@ -59,13 +92,30 @@ impl LocalStore {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<(i64, kelson_engine::command::RangeResponse), StoreError> {
-        self.shared.reads.linearizable(request).await.map_err(|error| self.refused(error))
+        let call = self.call(Method::Range, request.range.start.len() + request.range.end.len());
+        let reads = self.shared.measured.as_ref().map_or(&self.shared.reads, |context| &context.reads);
+        let result = reads.linearizable(request).await.map_err(|error| self.refused(error));
+        call.end(&result, |(_, response)| response.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum());
+        self.count_operation(&result, |counters| &counters.ranges);
+        result
+    }
+
+    /// Counts an operation that was executed.
+    fn count_operation<T>(&self, result: &Result<T, StoreError>, counter: fn(&Counters) -> &AtomicU64) {
+        if let (Ok(_), Some(context)) = (result, &self.shared.measured) {
+            counter(context.metrics.counters()).fetch_add(1, Relaxed);
+        }
     }
 
     /// Code in this process needs no credentials and has all permissions.
     async fn propose(&self, command: Command) -> Result<Outcome, Error> {
         let node = &self.shared.node;
-        node.propose(node.reader().by_system(command)).await
+        let result = node.propose(node.reader().by_system(command)).await;
+        if let (Err(error), Some(context)) = (&result, &self.shared.measured) {
+            // The call counts a failed proposal.
+            context.refused(error);
+        }
+        result
     }
 
     /// Executes `write` if the key's modification revision is `expected`; otherwise reads the key.
@@ -94,12 +144,18 @@ impl LocalStore {
 
     async fn open_watch(&self, prefix: &Bytes, start_revision: i64, prev_kv: bool) -> Result<Changes, StoreError> {
         // A watch from now on starts after all acknowledged writes.
-        self.shared.node.read_barrier().await.map_err(|error| self.refused(error))?;
+        let call = self.call(Method::Watch, prefix.len());
+        let barrier = self.shared.node.read_barrier().await.map_err(|error| self.refused(error));
+        barrier.inspect_err(|error| call.fail(error))?;
         let (start, end) = prefix_range(prefix);
         let range = KeyRange { start, end };
         let spec = WatchSpec { range, start_revision, no_put: false, no_delete: false, prev_kv };
         let watcher = self.shared.node.reader().watch(spec);
-        Ok(Box::pin(LocalWatch::new(watcher, self.shared.node.clone(), self.shared.progress_requests.clone())))
+        let watch = LocalWatch::new(watcher, self.shared.node.clone(), self.shared.progress_requests.clone());
+        Ok(match &self.shared.measured {
+            Some(context) => call.follow(watch, &context.metrics),
+            None => Box::pin(watch),
+        })
     }
 
     fn refused(&self, error: Error) -> StoreError {
@@ -144,17 +200,33 @@ impl Store for LocalStore {
     }
 
     async fn put(&self, key: Bytes, value: Bytes, expected: i64, lease: i64) -> Result<Written, StoreError> {
-        if key.len() + value.len() > self.shared.max_request_bytes {
-            return Err(StoreError::Rejected(rpc_errors::TOO_LARGE.into()));
+        let bytes = key.len() + value.len();
+        let call = self.call(Method::Txn, bytes);
+        let result = async {
+            if bytes > self.shared.max_request_bytes {
+                return Err(StoreError::Rejected(rpc_errors::TOO_LARGE.into()));
+            }
+            self.check_quota(quota::entry(&key, &value)).await?;
+            let put = Put { key: key.clone(), value, lease, ..Put::default() };
+            self.guarded(key, expected, Op::Put(put)).await
         }
-        self.check_quota(quota::entry(&key, &value)).await?;
-        let put = Put { key: key.clone(), value, lease, ..Put::default() };
-        self.guarded(key, expected, Op::Put(put)).await
+        .await;
+        call.end(&result, metrics::returned_bytes);
+        if matches!(result, Ok(Written::Done { .. })) {
+            self.count_operation(&result, |counters| &counters.puts);
+        }
+        result
     }
 
     async fn delete(&self, key: Bytes, expected: i64) -> Result<Written, StoreError> {
         let range = KeyRange { start: key.clone(), end: Bytes::new() };
-        self.guarded(key, expected, Op::DeleteRange(DeleteRange { range, prev_kv: false })).await
+        let call = self.call(Method::Txn, key.len());
+        let result = self.guarded(key, expected, Op::DeleteRange(DeleteRange { range, prev_kv: false })).await;
+        call.end(&result, metrics::returned_bytes);
+        if matches!(result, Ok(Written::Done { .. })) {
+            self.count_operation(&result, |counters| &counters.deletes);
+        }
+        result
     }
 
     async fn watch(&self, prefix: Bytes, start_revision: i64) -> Result<Changes, StoreError> {
@@ -171,14 +243,22 @@ impl Store for LocalStore {
     }
 
     async fn compact(&self, revision: i64) -> Result<(), StoreError> {
-        self.shared.node.propose(Command::Compact { revision }).await.map_err(|error| self.refused(error))?;
-        Ok(())
+        let call = self.call(Method::Compact, 0);
+        let result = self.shared.node.propose(Command::Compact { revision }).await.map_err(|error| self.refused(error));
+        call.end(&result, |_| 0);
+        result.map(drop)
     }
 
     async fn grant_lease(&self, ttl: i64) -> Result<i64, StoreError> {
-        self.check_quota(quota::LEASE).await?;
-        let granted = lease::grant(&self.shared.node, 0, ttl, MIN_TTL).await.map_err(|error| self.refused(error))?;
-        Ok(granted.id)
+        let call = self.call(Method::LeaseGrant, 0);
+        let result = async {
+            self.check_quota(quota::LEASE).await?;
+            lease::grant(&self.shared.node, 0, ttl, MIN_TTL).await.map_err(|error| self.refused(error))
+        }
+        .await;
+        call.end(&result, |_| 0);
+        self.count_operation(&result, |counters| &counters.leases_granted);
+        Ok(result?.id)
     }
 }
 

@@ -20,6 +20,7 @@ mod config;
 mod controlplane;
 mod custom;
 mod error;
+pub mod exposition;
 mod fast_path;
 mod field_manager;
 #[cfg(any(test, feature = "fuzz"))]

@@ -54,7 +54,7 @@ pub type Resources = &'static [(&'static str, &'static str)];
 
 /// One call of a plugin, with its declarations. An empty list of operations, resources or subresources stands for all.
 pub struct Step {
-    plugin: Option<Plugin>,
+    pub(super) plugin: Option<Plugin>,
     is_enabled: bool,
     pub(super) action: Action,
     operations: &'static [Operation],

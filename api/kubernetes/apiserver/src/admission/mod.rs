@@ -14,6 +14,7 @@ mod external_ips;
 mod images;
 mod limited_resources;
 mod limits;
+mod metrics;
 mod namespace;
 mod node_enrollment;
 mod node_identity;

@@ -2,10 +2,12 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Instant;
 
 use serde_json::Value;
 
 use super::chain::{Action, Cached, Phase, Steps};
+use super::metrics::Stage;
 use super::{Attributes, Operation, connect_options, dynamic, namespace};
 use crate::cluster::system_fields;
 use crate::registry::{Subresource, strategy};
@@ -35,19 +37,39 @@ fn runs_hooks(attributes: &Attributes<'_>) -> bool {
 }
 
 /// Runs steps until one refuses. A step that changes a borrowed object gets a copy.
-async fn run(steps: Steps<'_>, attributes: &Attributes<'_>, object: &mut Cow<'_, Value>) -> ApiResult<()> {
+async fn run(
+    steps: Steps<'_>,
+    stage: Stage,
+    attributes: &Attributes<'_>,
+    object: &mut Cow<'_, Value>,
+) -> ApiResult<()> {
+    // The end of one step is the beginning of the next, which halves the readings of the clock.
+    let mut last_end = None;
     for step in steps {
         if (step.is_idle)(attributes) {
             continue;
         }
-        match step.action {
-            Action::Check(check) => check(attributes, object)?,
-            Action::Change(change) => change(attributes, object.to_mut())?,
-            Action::CheckAsync(check) => check(attributes, object).await?,
-            Action::ChangeAsync(change) => change(attributes, object.to_mut()).await?,
+        let began = last_end.unwrap_or_else(Instant::now);
+        let result = match step.action {
+            Action::Check(check) => check(attributes, object),
+            Action::Change(change) => change(attributes, object.to_mut()),
+            Action::CheckAsync(check) => check(attributes, object).await,
+            Action::ChangeAsync(change) => change(attributes, object.to_mut()).await,
+        };
+        let ended = Instant::now();
+        last_end = Some(ended);
+        if let Some(plugin) = step.plugin {
+            let metrics = &attributes.request.admission.metrics;
+            metrics.observe_plugin(plugin, stage, attributes.operation, result.is_err(), ended - began);
         }
+        result?;
     }
     Ok(())
+}
+
+fn observe_stage(attributes: &Attributes<'_>, stage: Stage, began: Instant, result: &ApiResult<()>) {
+    let metrics = &attributes.request.admission.metrics;
+    metrics.observe_stage(stage, attributes.operation, result.is_err(), began.elapsed());
 }
 
 /// Runs the mutating phase on an object, or on what is exchanged with a subresource. A new object has its defaults
@@ -57,7 +79,9 @@ async fn run(steps: Steps<'_>, attributes: &Attributes<'_>, object: &mut Cow<'_,
 /// What the first plugin refuses.
 pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiResult<()> {
     let mut changed = Cow::Owned(object.take());
+    let began = Instant::now();
     let result = run_mutating(attributes, &mut changed).await;
+    observe_stage(attributes, Stage::Mutating, began, &result);
     *object = changed.into_owned();
     result
 }
@@ -80,7 +104,7 @@ async fn run_mutating(attributes: &mut Attributes<'_>, object: &mut Cow<'_, Valu
         system_fields::set_namespace(attributes.resource(), &attributes.namespace, object.to_mut())?;
     }
 
-    run(steps.in_phase(Phase::Mutating), attributes, object).await?;
+    run(steps.in_phase(Phase::Mutating), Stage::Mutating, attributes, object).await?;
     if has_hooks {
         attributes.is_hooked = true;
         let mut rounds = dynamic::MutationRounds::default();
@@ -89,11 +113,11 @@ async fn run_mutating(attributes: &mut Attributes<'_>, object: &mut Cow<'_, Valu
         if rounds.changed && attributes.operation != Operation::Delete {
             // The built-in plugins see what webhooks made of the object, and webhooks what came after them.
             rounds.repeat();
-            run(steps.in_phase(Phase::Mutating), attributes, object).await?;
+            run(steps.in_phase(Phase::Mutating), Stage::Mutating, attributes, object).await?;
             Box::pin(dynamic::mutate(attributes, object.to_mut(), &mut rounds)).await?;
         }
     }
-    run(steps.in_phase(Phase::AfterHooks), attributes, object).await
+    run(steps.in_phase(Phase::AfterHooks), Stage::Mutating, attributes, object).await
 }
 
 /// Runs the validating phase on an object in its final form. For a deletion `object` is the present one.
@@ -101,7 +125,11 @@ async fn run_mutating(attributes: &mut Attributes<'_>, object: &mut Cow<'_, Valu
 /// # Errors
 /// What the first plugin refuses.
 pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
-    run(Steps::of(attributes).in_phase(Phase::Validating), attributes, &mut Cow::Borrowed(object)).await
+    let began = Instant::now();
+    let steps = Steps::of(attributes).in_phase(Phase::Validating);
+    let result = run(steps, Stage::Validating, attributes, &mut Cow::Borrowed(object)).await;
+    observe_stage(attributes, Stage::Validating, began, &result);
+    result
 }
 
 /// Runs both phases for a request that opens a connection to a pod, node or service. Returns its options
@@ -122,6 +150,9 @@ pub async fn connect(request: &ApiRequest<'_>) -> ApiResult<Value> {
 /// # Errors
 /// What the first plugin refuses.
 pub async fn delete(attributes: &mut Attributes<'_>, object: &Value) -> ApiResult<()> {
-    run_mutating(attributes, &mut Cow::Borrowed(object)).await?;
+    let began = Instant::now();
+    let result = run_mutating(attributes, &mut Cow::Borrowed(object)).await;
+    observe_stage(attributes, Stage::Mutating, began, &result);
+    result?;
     validate(attributes, object).await
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use http::Method;
+use kelson_generic::metrics::Metric;
 use kelson_wire::kube::{Transport, timestamp};
 use serde_json::{Value, json};
 use tokio::sync::watch::error::RecvError;
@@ -29,6 +30,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Longest pause in which changes are collected. Without other servers to check, it is as long as the last round.
 const SETTLE: Duration = Duration::from_millis(50);
+
+static LOSSES: Metric = Metric::counter(
+    "aggregator_unavailable_apiservice_total",
+    &["name", "reason"],
+    "Times that an available APIService has become unavailable.",
+);
 
 /// What was handled last.
 #[derive(Default)]
@@ -54,12 +61,20 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
     let _trust = AbortOnDropHandle::new(tokio::spawn(trust::run(gateway.clone())));
     let mut handled = Handled::default();
     let snapshot = || storage.storage.entries("");
+    let mut queued: Option<Instant> = None;
     loop {
         let Some(inner) = gateway.upgrade() else { return };
         let entries = snapshot();
         let seen = revisions(&entries);
         let began = Instant::now();
-        let (has_remote, is_all_available) = round(inner, entries, &mut handled).await;
+        if let Some(queued) = queued {
+            let mut queue = inner.metrics.api_services.lock();
+            queue.depth = 0;
+            queue.waits.observe(began - queued);
+        }
+        let (has_remote, is_all_available) = round(inner.clone(), entries, &mut handled).await;
+        inner.metrics.api_services.lock().runs.observe(began.elapsed());
+        drop(inner);
         let settle = if has_remote { SETTLE } else { began.elapsed().min(SETTLE) };
         let pause = if is_all_available { CHECK_INTERVAL } else { RETRY_INTERVAL };
         // The round has seen the changes before its snapshot.
@@ -76,6 +91,12 @@ pub(crate) async fn run(gateway: Weak<ServerState>) {
             changed = slices.changed(), if has_remote => if changed.is_err() { return },
             changed = services.changed(), if has_remote => if changed.is_err() { return },
             () = tokio::time::sleep(pause) => {}
+        }
+        queued = Some(Instant::now());
+        if let Some(inner) = gateway.upgrade() {
+            let mut queue = inner.metrics.api_services.lock();
+            queue.adds += 1;
+            queue.depth = 1;
         }
         tokio::time::sleep(settle).await;
     }
@@ -130,6 +151,9 @@ async fn round(state: Arc<ServerState>, entries: Vec<Arc<Entry>>, handled: &mut 
     let is_played = apis.iter().any(|api| api.is_played());
     let mut current = Vec::with_capacity(apis.len() + 1);
     for ((api, object), check) in remote.iter().zip(checks) {
+        if is_available(object) && !check.is_available {
+            state.cluster.registry.increment(&LOSSES, &[&api.name, check.reason]);
+        }
         write_status(&client, object, &check).await;
         let Check { is_available, resources, document, .. } = check;
         current.push(Arc::new(AggregatedApi { is_available, resources, document, ..AggregatedApi::clone(api) }));

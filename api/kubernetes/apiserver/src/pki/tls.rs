@@ -1,11 +1,14 @@
 //! TLS on both sides: what the gateway serves with, and how it calls kubelets.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use kelson_common::tls::{Subject, Verifier, cipher_suites, common_name, load_certificate};
+use kelson_wire::kube::timestamp;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::SingleCertAndKey;
@@ -28,6 +31,8 @@ pub struct ServerTls {
     clients: Arc<ArcSwap<Verifier>>,
     /// Counts the replacements of CAs.
     generation: Arc<AtomicU64>,
+    /// Of the certificate for clients that ask for no other name.
+    validity: Arc<ArcSwap<Option<Range<SystemTime>>>>,
 }
 
 /// What a server offers to clients. The default is TLS 1.2 and 1.3 with all suites, HTTP/2 and HTTP/1.1.
@@ -58,6 +63,14 @@ impl NamedIdentity {
         let (_, certificate) = X509Certificate::from_der(&der).map_err(bad("a certificate"))?;
         Ok(common_name(&der).into_iter().chain(hosts_of(&certificate)).collect())
     }
+}
+
+fn validity_of(identity: &Identity) -> Option<Range<SystemTime>> {
+    let der = der(&identity.certificate).ok()?;
+    let (_, certificate) = X509Certificate::from_der(&der).ok()?;
+    let start = timestamp::from_unix(certificate.validity().not_before.timestamp(), 0)?;
+    let end = timestamp::from_unix(certificate.validity().not_after.timestamp(), 0)?;
+    Some(start..end)
 }
 
 impl Authority {
@@ -118,7 +131,21 @@ impl ServerTls {
             config.alpn_protocols.insert(0, b"h2".to_vec());
         }
         let clients = Arc::new(ArcSwap::from_pointee(clients));
-        Ok(ServerTls { config: Arc::new(config), handshake, clients, generation: Arc::default() })
+        let validity = Arc::new(ArcSwap::from_pointee(validity_of(identity)));
+        Ok(ServerTls { config: Arc::new(config), handshake, clients, generation: Arc::default(), validity })
+    }
+
+    /// A clone for a port without HTTP/2. It shares replaced certificates and CAs.
+    #[must_use]
+    pub fn for_http1(&self) -> ServerTls {
+        let mut config = ServerConfig::clone(&self.config);
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        ServerTls { config: Arc::new(config), ..self.clone() }
+    }
+
+    /// When the serving certificate is valid.
+    pub(crate) fn validity(&self) -> Option<Range<SystemTime>> {
+        self.validity.load_full().as_ref().clone()
     }
 
     /// Serves new connections with other certificates: `identity`, and `named` as in [`TlsOptions`].
@@ -127,6 +154,7 @@ impl ServerTls {
     /// If a certificate and its key do not go together. Nothing is replaced then.
     pub fn replace_certificates(&self, identity: &Identity, named: &[NamedIdentity]) -> Result<(), Error> {
         self.handshake.certificates.store(Arc::new(by_name(identity, named)?));
+        self.validity.store(Arc::new(validity_of(identity)));
         Ok(())
     }
 

@@ -17,7 +17,7 @@ use crate::auth::user::MASTERS;
 use crate::request::info::RequestInfo;
 use crate::status::{Answer, StatusError, json, response_with};
 use crate::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, VersionComparison};
-use crate::{User, version};
+use crate::{User, exposition};
 
 /// Time that a store gets to report its size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -26,24 +26,8 @@ const PATHS: &[&str] = &["/flagz", "/healthz", "/livez", "/metrics", "/readyz", 
 
 static UNAVAILABLE: Metric =
     Metric::gauge("aggregator_unavailable_apiservice", &["name"], "Whether an APIService is unavailable.");
-static BUILD: Metric = Metric::gauge(
-    "kubernetes_build_info",
-    &[
-        "build_date",
-        "compiler",
-        "git_commit",
-        "git_tree_state",
-        "git_version",
-        "go_version",
-        "major",
-        "minor",
-        "platform",
-    ],
-    "The version of the server.",
-);
 static STORE_SIZE: Metric =
     Metric::gauge("apiserver_storage_size_bytes", &["storage_cluster_id"], "Size of the store's database on disk.");
-static START: Metric = Metric::gauge("process_start_time_seconds", &[], "Start of the server in seconds since 1970.");
 
 /// # Errors
 /// 404 for a page that does not exist or is switched off, 406 for a form that it does not have.
@@ -130,19 +114,21 @@ fn metrics(server: &ServerState) -> String {
         }
         current = flow.metrics();
     }
+    // An APIService without a Service is always available.
+    if let Some(served) = server.cluster.catalog.load().find("apiregistration.k8s.io", "v1", "apiservices") {
+        for entry in served.storage.entries("") {
+            current.set(&UNAVAILABLE, &[entry.name()], 0.0);
+        }
+    }
     for api in server.aggregator.apis().iter() {
         current.set(&UNAVAILABLE, &[&api.name], u8::from(!api.is_available).into());
     }
-    let version = version::document(&server.cluster.config);
-    let fields =
-        ["buildDate", "compiler", "gitCommit", "gitTreeState", "gitVersion", "goVersion", "major", "minor", "platform"];
-    current.set(&BUILD, &fields.map(|field| version[field].as_str().unwrap_or_default()), 1.0);
-    let started = server.metrics.started.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-    current.set(&START, &[], started.as_secs() as f64);
     server.access.authorizer.update_metrics();
     kelson_generic::storage::count_requests(&server.cluster.registry);
     let mut text = server.metrics.text(load, &server.cluster.catalog.load());
     server.fast_paths.write_metric(&mut TextWriter::new(&mut text));
+    server.admission.metrics.write(&mut TextWriter::new(&mut text));
+    exposition::write_build_info(&mut TextWriter::new(&mut text), server.cluster.config.version);
     for registry in [&current, &server.cluster.registry, &server.metrics.health] {
         registry.write(&mut TextWriter::new(&mut text));
     }

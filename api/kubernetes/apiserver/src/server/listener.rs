@@ -59,6 +59,7 @@ impl Gateway {
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(async move {
+            self.0.metrics.tls.get_or_init(|| tls.clone());
             let closing = CancellationToken::new();
             let end = async {
                 shutdown.cancelled().await;

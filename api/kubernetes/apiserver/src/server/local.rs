@@ -19,7 +19,7 @@ pub fn transport(server: Arc<ServerState>, user: User) -> Arc<dyn Transport> {
 
 /// The client of the gateway's own loops.
 pub fn loopback(server: &Arc<ServerState>) -> Arc<dyn Transport> {
-    transport(server.clone(), User::api_server())
+    Arc::new(Loopback(server.clone()))
 }
 
 /// [`loopback`] for a loop that must not keep the gateway alive. Its calls fail when the gateway has ended.
@@ -46,12 +46,24 @@ impl Transport for LocalTransport {
     }
 }
 
+struct Loopback(Arc<ServerState>);
+
+#[async_trait::async_trait]
+impl Transport for Loopback {
+    async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
+        let pending = self.0.metrics.loopback.begin(request.method());
+        let response = answer(&self.0, &User::api_server(), request, true).await;
+        pending.end(Some(response.status()));
+        Ok(response)
+    }
+}
+
 struct WeakLoopback(Weak<ServerState>);
 
 #[async_trait::async_trait]
 impl Transport for WeakLoopback {
     async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
         let server = self.0.upgrade().ok_or("the API server has ended")?;
-        Ok(answer(&server, &User::api_server(), request, true).await)
+        Loopback(server).call(request).await
     }
 }

@@ -1,21 +1,26 @@
 //! The metrics of requests and caches, with kube-apiserver's names.
 
 use std::fmt::Display;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use http::request::Parts;
 use http::{Method, StatusCode};
+use kelson_common::process_metrics;
 use kelson_common::prometheus::{Kind, TextWriter};
 use kelson_generic::flow::Load;
 use kelson_generic::metrics::{Histogram, REQUEST_BUCKETS, Registry};
 use kelson_schema::strategy::Beta;
 use kelson_schema::versions;
-use kelson_wire::kube::write_undecodable_objects;
+use kelson_wire::kube::client_metrics::ClientMetrics;
+use kelson_wire::kube::work_queue::QueueStatistics;
+use kelson_wire::kube::{queue_metrics, write_undecodable_objects};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
 use crate::auth::request::selected;
+use crate::exposition;
+use crate::pki::ServerTls;
 use crate::registry::{Catalog, ResourceLabels, Subresource, resource_labels};
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
@@ -131,11 +136,24 @@ pub struct Metrics {
     /// The results of health checks, which `/metrics/slis` has alone.
     pub health: Registry,
     pub started: SystemTime,
+    /// The requests of the gateway's own loops.
+    pub loopback: ClientMetrics,
+    /// The rounds of the controller of APIServices. All changes share one item, so its depth is 0 or 1.
+    pub api_services: Mutex<QueueStatistics>,
+    /// Of the first port that is served.
+    pub tls: OnceLock<ServerTls>,
 }
 
 impl Default for Metrics {
     fn default() -> Metrics {
-        Metrics { requests: Mutex::default(), health: Registry::default(), started: SystemTime::now() }
+        Metrics {
+            requests: Mutex::default(),
+            health: Registry::default(),
+            started: SystemTime::now(),
+            loopback: ClientMetrics::in_process(),
+            api_services: Mutex::default(),
+            tls: OnceLock::new(),
+        }
     }
 }
 
@@ -171,7 +189,13 @@ impl Metrics {
         write_caches(catalog, &mut out);
         write_undecodable_objects(&mut text);
         kelson_wire::panics::write_metric(&mut text);
-        write_process(&mut TextWriter::new(&mut text));
+        let mut out = TextWriter::new(&mut text);
+        self.loopback.write(&mut out);
+        queue_metrics::write(&mut out, &[("api_services".into(), self.api_services.lock().clone())].into());
+        if let Some(period) = self.tls.get().and_then(ServerTls::validity) {
+            exposition::write_validity(&mut out, "serving", &period);
+        }
+        process_metrics::write(&mut out);
         text
     }
 }
@@ -261,17 +285,4 @@ fn write_caches(catalog: &Catalog, out: &mut TextWriter<'_>) {
             out.sample(name, &[("resource", &cache.resource().qualified())], count);
         }
     }
-}
-
-/// The kernel's figures for this process; left out where there is no `/proc`.
-fn write_process(out: &mut TextWriter<'_>) {
-    let Ok(stat) = std::fs::read_to_string("/proc/self/stat") else { return };
-    // The command name in parentheses may hold spaces: count fields after it.
-    let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
-    let number = |position: usize| fields.get(position).and_then(|field| field.parse::<f64>().ok()).unwrap_or(0.0);
-    // Fields 14, 15 and 24 of proc(5), in ticks of a hundredth of a second and pages of 4 KiB.
-    out.counter("process_cpu_seconds_total", "User and system CPU time in seconds.", (number(11) + number(12)) / 100.0);
-    out.gauge("process_resident_memory_bytes", "Resident memory in bytes.", number(21) * 4096.0);
-    let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    out.gauge("process_open_fds", "Open file descriptors.", open);
 }

@@ -8,6 +8,7 @@ use http::StatusCode;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::super::metrics::{Stage, WebhookOutcome, observe_webhook};
 use super::super::{Attributes, Operation};
 use super::answer::{self, Verdict};
 use super::expressions::{MATCH_BUDGET, RequestVariables, Variables};
@@ -44,13 +45,26 @@ impl Webhook {
         }
     }
 
-    /// Asks the webhook.
+    /// Asks the webhook, and records the call in the metrics.
     async fn call(
         &self,
         attributes: &Attributes<'_>,
         shown: &Versioned<'_>,
         mutates: bool,
     ) -> Result<Verdict, Refusal> {
+        let began = Instant::now();
+        let result = self.ask(attributes, shown, mutates).await;
+        let outcome = match &result {
+            Ok(_) => WebhookOutcome::Allowed,
+            Err(Refusal::Denied(error)) => WebhookOutcome::Denied(error.code()),
+            Err(Refusal::Failed(_)) => WebhookOutcome::Failed { is_ignored: self.ignores_failure },
+        };
+        let stage = if mutates { Stage::Mutating } else { Stage::Validating };
+        observe_webhook(attributes, &self.name, stage, outcome, began.elapsed());
+        result
+    }
+
+    async fn ask(&self, attributes: &Attributes<'_>, shown: &Versioned<'_>, mutates: bool) -> Result<Verdict, Refusal> {
         if attributes.dry_run && !self.takes_dry_run {
             let why = format!("admission webhook {:?} does not support dry run", self.name);
             return Err(Refusal::Denied(StatusError::bad_request(why)));

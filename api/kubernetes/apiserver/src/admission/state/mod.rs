@@ -14,6 +14,7 @@ use kelson_schema::features::Gate;
 
 use super::chain::{Chain, Table};
 use super::dynamic::CompiledHooks;
+use super::metrics::AdmissionMetrics;
 use super::pod_security::policy::Policy;
 use super::{Plugin, PluginSet};
 use crate::cluster::ClusterState;
@@ -37,6 +38,7 @@ pub struct AdmissionState {
     pub(super) quota_locks: QuotaLocks,
     pub(super) hooks: Derived<CompiledHooks>,
     pub manifests: Arc<StaticManifests>,
+    pub metrics: AdmissionMetrics,
 }
 
 impl AdmissionState {
@@ -60,6 +62,7 @@ impl AdmissionState {
             limit_ranges: Derived::default(),
             quota_locks: QuotaLocks::default(),
             hooks: Derived::default(),
+            metrics: AdmissionMetrics::default(),
             manifests: Arc::new(StaticManifests::load(folders)?),
         })
     }

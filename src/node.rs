@@ -13,7 +13,8 @@ use kelson_install::JoinMethod;
 use kelson_node::discovery::{CLUSTER_PATH, ClusterInfo, JoinToken};
 use kelson_node::image::{self, ImageSpec};
 use kelson_node::{
-    NodeLayout, NodeMachine, NodePrograms, NodeSettings, RuntimeEndpoint, Taint, Worker, credentials, dns,
+    KubeletArgument, NodeLayout, NodeMachine, NodePrograms, NodeSettings, ProxyArgument, RuntimeEndpoint, Taint,
+    Worker, credentials, dns,
 };
 use kelson_process::interval;
 use kelson_wire::kube::Kubeconfig;
@@ -40,6 +41,9 @@ pub enum NodeCommand {
         /// Address of the DNS Service.
         #[arg(long, value_name = "IP", default_value_t = dns::DEFAULT_ADDRESS.into())]
         cluster_dns: IpAddr,
+        /// DNS domain of Services.
+        #[arg(long, value_name = "DOMAIN", default_value = dns::DEFAULT_DOMAIN)]
+        cluster_domain: dns::ClusterDomain,
     },
     /// Download kubelet, containerd and the other programs of a node from their makers.
     Download(DownloadOptions),
@@ -117,6 +121,12 @@ pub struct WorkerOptions {
     /// YAML file with fields that replace those of the kubelet's configuration, such as maxPods.
     #[arg(long, value_name = "FILE")]
     kubelet_config: Option<PathBuf>,
+    /// Flag of the kubelet, such as max-pods=200.
+    #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true)]
+    kubelet_arg: Vec<KubeletArgument>,
+    /// Flag of kube-proxy, such as proxy-mode=nftables.
+    #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true)]
+    kube_proxy_arg: Vec<ProxyArgument>,
     /// Parent of the folder `volumes`, which has the local volumes [default: the node's folder].
     #[arg(long, value_name = "DIR")]
     volume_dir: Option<PathBuf>,
@@ -152,7 +162,8 @@ impl WorkerOptions {
         settings.set_cluster_dns(self.cluster_dns);
         let machine = NodeMachine::new(name, address)?.with_addresses(&self.node_ip, self.external_ip)?;
         let layout = NodeLayout { folder: absolute(&folder)? };
-        Worker::new(programs, machine, layout, settings, self.image)
+        Worker::new(programs, machine, layout, settings, self.image)?
+            .with_arguments(&self.kubelet_arg, &self.kube_proxy_arg)
     }
 }
 
@@ -208,8 +219,8 @@ pub async fn run(command: NodeCommand) -> Result<()> {
             let programs = NodePrograms::for_node(&options.program_dir, &options.data_dir, None)?;
             kelson_node::leave(&programs, &absolute(&options.data_dir)?).await
         }
-        NodeCommand::Dns { cluster_dns } => {
-            print!("{}", dns::manifests_at(cluster_dns, None));
+        NodeCommand::Dns { cluster_dns, cluster_domain } => {
+            print!("{}", dns::manifests_in(cluster_domain.as_str(), cluster_dns, None));
             Ok(())
         }
         NodeCommand::Download(options) => download(&options),

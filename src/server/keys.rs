@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kelson_common::umask;
 use kelson_process::interval;
-use kelson_server::{AdminClient, CustomCa, DataDir, RotationKind, RotationStatus};
+use kelson_server::{AdminClient, CustomCa, DataDir, RotationKind, RotationStatus, TokenAlgorithm};
 
 use crate::output::{self, OutputFormat};
 
@@ -36,6 +36,9 @@ pub struct RotateFlags {
     /// For service-account-key: refuse all earlier tokens at once. Requests fail until their clients have new ones.
     #[arg(long)]
     revoke: bool,
+    /// For service-account-key: ES256 or RS256 [default: that of the present key].
+    #[arg(long, value_name = "NAME")]
+    algorithm: Option<TokenAlgorithm>,
     #[command(flatten)]
     files: CaFiles,
     /// For ca: give up your own CA for a generated one.
@@ -78,21 +81,24 @@ fn read(path: &Path) -> Result<Vec<u8>> {
 }
 
 pub async fn rotate(admin: &AdminClient, flags: RotateFlags) -> Result<()> {
-    let RotateFlags { kind, timeout, revoke, files, generate, no_backup } = flags;
+    let RotateFlags { kind, timeout, revoke, algorithm, files, generate, no_backup } = flags;
     let names_ca = generate || files.ca_cert.is_some();
     ensure!(!names_ca || kind == "ca", "--ca-cert and --generate are only for `rotate ca`");
     ensure!(!no_backup || kind == "token", "--no-backup is only for `rotate token`");
     ensure!(!revoke || kind == ACCOUNT_KEY, "--revoke is only for `rotate {ACCOUNT_KEY}`");
+    ensure!(algorithm.is_none() || kind == ACCOUNT_KEY, "--algorithm is only for `rotate {ACCOUNT_KEY}`");
 
     match RotationKind::parse(&kind) {
         Some(_) if names_ca => admin.rotate_ca_to(files.load()?.as_ref(), timeout, print_rotation).await?,
         Some(_) if no_backup => admin.rotate_token_without_backups(timeout, print_rotation).await?,
         Some(kind) => admin.rotate(kind, timeout, print_rotation).await?,
-        None if revoke => {
-            let report = |names: &str| println!("the keys are revoked; waiting for the confirmation of {names}");
-            admin.rotate_service_account_key(true, timeout, &report).await?;
+        None => {
+            let report: fn(&str) = if revoke { print_revoked } else { print_waiting };
+            match algorithm {
+                Some(algorithm) => admin.rotate_service_account_key_to(algorithm, revoke, timeout, &report).await?,
+                None => admin.rotate_service_account_key(revoke, timeout, &report).await?,
+            }
         }
-        None => admin.rotate_service_account_key(false, timeout, &print_waiting).await?,
     }
     println!("rotated the {kind}");
     if kind == "token" {
@@ -119,7 +125,7 @@ pub async fn list(admin: &AdminClient, format: OutputFormat) -> Result<()> {
     let origin = if status.ca_is_custom { "custom" } else { "generated" };
     let mut table = output::table(["KEY", "NAME", "STATE"]);
     table.add_row(["ca", &status.ca_subject, &format!("{origin}, until {}", status.ca_expires)]);
-    table.add_row([ACCOUNT_KEY, &status.signing_key, "signs"]);
+    table.add_row([ACCOUNT_KEY, &status.signing_key, format!("signs {}", status.signing_algorithm).trim_end()]);
     for id in &status.verifying_keys {
         table.add_row([ACCOUNT_KEY, id, "verifies"]);
     }
@@ -142,6 +148,10 @@ pub fn import_ca(dir: &DataDir, files: &CaFiles) -> Result<()> {
     dir.import_ca(&custom)?;
     println!("the cluster that starts in {} gets the CA {}", dir.path().display(), custom.subject());
     Ok(())
+}
+
+fn print_revoked(names: &str) {
+    println!("the keys are revoked; waiting for the confirmation of {names}");
 }
 
 fn print_waiting(names: &str) {

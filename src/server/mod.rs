@@ -1,6 +1,7 @@
 //! `kelson server`: a server of a cluster on your own machines, and the commands that manage the servers.
 
 mod backup;
+mod component_flags;
 pub mod config_file;
 mod keys;
 mod run;

@@ -13,10 +13,14 @@ use kelson_common::umask;
 use kelson_kube::KubernetesVersion;
 use kelson_node::addresses::{IpFamily, check_node_addresses};
 use kelson_node::discovery::ALL_PARTS;
+use kelson_node::dns::ClusterDomain;
 use kelson_process::{interval, shutdown};
 use kelson_programs::{apiserver, standalone};
-use kelson_server::{DataDir, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions};
+use kelson_server::{
+    DataDir, FoundingOptions, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, TokenAlgorithm,
+};
 
+use super::component_flags;
 use crate::node::{WorkerOptions, read_token};
 
 #[derive(Args)]
@@ -60,6 +64,12 @@ pub struct ServerFlags {
     /// Addresses of Services, in the same families [default: 10.96.0.0/12; for IPv6 fd00:10:96::/112].
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
     service_cidr: Vec<IpNet>,
+    /// DNS domain of Services, fixed at the first start [default: that of the cluster, or cluster.local].
+    #[arg(long, value_name = "DOMAIN")]
+    cluster_domain: Option<ClusterDomain>,
+    /// Signature of service account tokens in a new cluster: ES256 or RS256 [default: ES256].
+    #[arg(long, value_name = "NAME")]
+    service_account_algorithm: Option<TokenAlgorithm>,
     /// Part to switch off in the whole cluster, in favour of your own.
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     #[arg(value_parser = PossibleValuesParser::new(ALL_PARTS))]
@@ -163,7 +173,7 @@ impl ServerFlags {
         });
         // A member needs no token, and its file may be gone.
         let join = if data_dir.store().exists() { self.join_target().unwrap_or(None) } else { self.join_target()? };
-        let options = ServerOptions {
+        let mut options = ServerOptions {
             backups: self.backups.settings(&data_dir)?,
             data_dir,
             name,
@@ -184,15 +194,27 @@ impl ServerFlags {
                 .context("--kube-controller-manager-arg")?,
             scheduler,
         };
+        let names_issuer = |flag: &String| component_flags::value_of(flag, "service-account-issuer").is_some();
+        if !self.kube_apiserver_arg.iter().any(names_issuer) {
+            // The server derives it from the cluster's domain.
+            options.api.config.authentication.service_account_issuers.clear();
+        }
         Ok(options.with_ranges(&self.cluster_cidr, &self.service_cidr))
     }
 }
 
 /// Runs until a signal, or until a component fails.
-pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
+pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
     let stop = shutdown::token()?;
     umask::set_private();
     kelson_allocator::use_small_pages();
+    component_flags::take_implied(&mut flags.kube_apiserver_arg).context("--kube-apiserver-arg")?;
+    let has_controller_accounts =
+        component_flags::take_switch(&mut flags.kube_controller_manager_arg, "use-service-account-credentials")
+            .context("--kube-controller-manager-arg")?;
+    let mut founding = FoundingOptions::default();
+    founding.cluster_domain = flags.cluster_domain.take();
+    founding.token_algorithm = flags.service_account_algorithm;
     let scheduler = standalone::scheduler_config(&flags.kube_scheduler_arg).context("--kube-scheduler-arg")?;
     let Some(options) = stop.run_until_cancelled(flags.options(dir.clone(), scheduler.config)).await else {
         return Ok(());
@@ -206,6 +228,7 @@ pub async fn run(flags: ServerFlags, dir: DataDir) -> Result<()> {
         flags.kube_scheduler_arg,
     )?;
     let version = version.with_scheduler_extensions(scheduler.extensions);
+    let version = version.with_founding(founding).with_controller_accounts(has_controller_accounts == Some(true));
     kelson_server::run_with(options, version, stop, |_server, _tasks| {
         println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());
         if let Err(error) = kelson_store::notify_ready() {

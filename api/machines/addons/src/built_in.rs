@@ -24,11 +24,11 @@ const RETRY: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// One is malformed.
-pub fn objects(info: &ClusterInfo) -> Result<Vec<Manifest>> {
+pub fn objects(info: &ClusterInfo, domain: &str) -> Result<Vec<Manifest>> {
     let address = info.cluster_dns.unwrap_or(dns::DEFAULT_ADDRESS.into());
     let second = addresses::ranges(&info.service_cidr).get(1).map(|range| addresses::nth_address(range, 10));
     let features = NodeFeatures::of(info);
-    let dns = dns::manifests_at(address, second);
+    let dns = dns::manifests_in(domain, address, second);
     let parts = [
         ("network-policy", features.network_policy, AGENT_ROLE),
         ("local-storage", features.local_storage, include_str!("local_storage.yaml")),

@@ -33,20 +33,21 @@ pub use failures::Reporter;
 /// # Errors
 /// A built-in manifest is malformed. What the API server refuses is tried again.
 pub async fn run(admin: Arc<dyn Transport>, info: ClusterInfo, stop: CancellationToken) -> Result<()> {
-    run_with(admin, info, Arc::new(|_, _| {}), stop).await
+    run_with(admin, info, kelson_node::dns::DEFAULT_DOMAIN.into(), Arc::new(|_, _| {}), stop).await
 }
 
-/// [`run`] that also reports its failures, as the tasks `add-ons` and `ingress`. Boxed, so that only this crate
-/// compiles the parts.
+/// [`run`] for a cluster with this DNS domain. It also reports its failures, as the tasks `add-ons` and `ingress`.
+/// Boxed, so that only this crate compiles the parts.
 #[inline(never)]
 pub fn run_with(
     admin: Arc<dyn Transport>,
     info: ClusterInfo,
+    domain: String,
     reporter: Reporter,
     stop: CancellationToken,
 ) -> Pin<Box<dyn Future<Output = Result<()>> + Send>> {
     Box::pin(async move {
-        let objects = built_in::objects(&info)?;
+        let objects = built_in::objects(&info, &domain)?;
         let client = Client::new(admin.clone(), "kelson-addons");
         let nodes = Informer::<NodeView>::new(Gvr::NODES);
         let inventory = inventory::Inventory::new(admin.clone(), "kelson-addons");

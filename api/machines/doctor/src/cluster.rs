@@ -7,7 +7,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use http::Request;
-use kelson_node::discovery::{CA_PATH, TIME_HEADER};
+use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterResponse, TIME_HEADER};
+use kelson_node::dns::DEFAULT_DOMAIN;
 use kelson_objects::Object;
 use kelson_objects::core::{NodeList, Service};
 use kelson_objects::documents::VersionInfo;
@@ -172,8 +173,12 @@ async fn of_dns(api: &ApiServer, is_on_node: bool) -> Result<Vec<Finding>, Strin
     }
 
     let service = Service::from(api.get(DNS_SERVICE, &[]).await?);
+    // Only `kelson server` has this path.
+    let cluster = api.get(CLUSTER_PATH, &[]).await.ok();
+    let cluster = cluster.and_then(|cluster| serde_json::from_value::<ClusterResponse>(cluster).ok());
+    let domain = cluster.as_ref().map_or(DEFAULT_DOMAIN, ClusterResponse::domain);
     Ok(match service.spec().cluster_ip().parse() {
-        Ok(address) => vec![pods, dns::query(SocketAddr::new(address, 53)).await],
+        Ok(address) => vec![pods, dns::query(SocketAddr::new(address, 53), domain).await],
         Err(_) => vec![pods],
     })
 }

@@ -10,19 +10,18 @@ use tokio::net::UdpSocket;
 use crate::finding::Finding;
 
 const ID: u16 = 0x4b4c;
-/// The API server's Service.
-const NAME: &str = "kubernetes.default.svc.cluster.local";
 const ATTEMPTS: usize = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Only a node reaches the address of a Service.
-pub async fn query(server: SocketAddr) -> Finding {
+/// Asks for the Service of the API server in `domain`. Only a node reaches the address of a Service.
+pub async fn query(server: SocketAddr, domain: &str) -> Finding {
+    let name = format!("kubernetes.default.svc.{domain}");
     // Both Services have the primary family.
     let family = IpFamily::of(server.ip());
     let kind = family.choose(TYPE::A, TYPE::AAAA);
     let mut query = Packet::new_query(ID);
     query.set_flags(PacketFlag::RECURSION_DESIRED);
-    query.questions.push(Question::new(Name::new_unchecked(NAME), kind.into(), CLASS::IN.into(), false));
+    query.questions.push(Question::new(Name::new_unchecked(&name), kind.into(), CLASS::IN.into(), false));
     let ask = async || {
         let socket = UdpSocket::bind((family.unspecified(), 0)).await?;
         let mut response = [0; 512];
@@ -42,7 +41,7 @@ pub async fn query(server: SocketAddr) -> Finding {
     match answered {
         Ok(true) => Finding::ok("DNS query", format!("{address} answers")),
         Ok(false) => {
-            failed(format!("{address} does not know {NAME}"), "see `kubectl -n kube-system logs deployment/coredns`")
+            failed(format!("{address} does not know {name}"), "see `kubectl -n kube-system logs deployment/coredns`")
         }
         Err(error) => {
             let remedy = "open UDP port 8472 between the nodes, and see kube-proxy.log in the node's folder";

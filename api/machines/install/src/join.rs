@@ -36,9 +36,7 @@ pub async fn join(
     let mut tasks = Tasks::default();
     match method {
         JoinMethod::Token { url, token } => tasks.start("node", worker.run(url, token, tasks.token(), sender)),
-        JoinMethod::Kubeconfig(config) => {
-            tasks.start("node", worker.with_kubeconfig(*config).run(tasks.token(), sender))
-        }
+        JoinMethod::Kubeconfig(config) => tasks.start("node", worker.run_in(*config, tasks.token(), sender)),
     }
     println!("logs are in {}", data_dir.join("log").display());
     tokio::select! {

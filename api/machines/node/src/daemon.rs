@@ -6,7 +6,7 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::{LazyLock, mpsc};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kelson_common::umask;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use tokio::process::{Child, Command};
@@ -52,13 +52,15 @@ pub struct Daemon {
     /// Value of `PATH`.
     pub search_path: std::ffi::OsString,
     pub log: PathBuf,
+    /// Whether it is an error that the program fails before it has ever been stable.
+    pub must_start: bool,
 }
 
 impl Daemon {
     /// A program of a node, with its log in the node's folder.
     pub fn new(programs: &NodePrograms, layout: &NodeLayout, program: &str, arguments: Vec<String>) -> Daemon {
         let search_path = programs.search_path();
-        Daemon { program: programs.path(program), arguments, search_path, log: layout.log(program) }
+        Daemon { program: programs.path(program), arguments, search_path, log: layout.log(program), must_start: false }
     }
 
     /// The containerd of a node.
@@ -73,10 +75,11 @@ impl Daemon {
     /// `NAME.stopped` exists. `systemctl` in the node of a test cluster uses these files.
     ///
     /// # Errors
-    /// The program cannot be started at all, or its log cannot be written.
+    /// The program cannot be started at all, or its log cannot be written. See also [`Daemon::must_start`].
     pub async fn run(self, stop: CancellationToken) -> Result<()> {
         let name = self.program.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let mut pause = BACKOFF.0;
+        let mut was_stable = false;
         let hold = self.log.with_extension("stopped");
         let id_file = self.log.with_extension("pid");
         loop {
@@ -104,10 +107,16 @@ impl Daemon {
 
             let reason = describe(status) + &last_error(&self.log);
             tracing::warn!("{name} ended with {reason}; it is started again");
+            was_stable |= started.elapsed() > STABLE;
             pause = if started.elapsed() > STABLE { BACKOFF.0 } else { (pause * 2).min(BACKOFF.1) };
             if pause >= FAILED {
                 // The warning above has the same text.
                 let _ = std::fs::write(failure_file(&self.log), format!("{name} ends with {reason}"));
+                ensure!(
+                    was_stable || !self.must_start,
+                    "{name} keeps ending with {reason}: check --{name}-arg, and see {}",
+                    self.log.display()
+                );
             }
             if stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
                 return Ok(());
@@ -207,6 +216,7 @@ mod tests {
             arguments: vec!["-c".into(), script.into()],
             search_path: std::env::var_os("PATH").unwrap(),
             log: folder.join("sh.log"),
+            must_start: false,
         }
     }
 
@@ -227,6 +237,15 @@ mod tests {
         assert_eq!(last_error(&log), " (E1 broken)");
         stop.cancel();
         running.await.unwrap().unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_program_that_must_start_fails_with_its_own_error() {
+        let folder = tempfile::tempdir().unwrap();
+        let daemon = Daemon { must_start: true, ..shell("echo E1 invalid maxPods; exit 1", folder.path()) };
+        let ended = tokio::time::timeout(Duration::from_secs(60), daemon.run(CancellationToken::new())).await;
+        let error = ended.unwrap().unwrap_err().to_string();
+        assert!(error.contains("exit code 1 (E1 invalid maxPods): check --sh-arg"), "{error}");
     }
 
     /// The test runs itself again, because a process with threads must not change its own environment.

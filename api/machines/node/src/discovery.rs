@@ -84,7 +84,7 @@ impl ClusterInfo {
     }
 }
 
-/// [`ClusterInfo`] with what a node does not record.
+/// [`ClusterInfo`] with what later releases have added.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterResponse {
@@ -92,12 +92,26 @@ pub struct ClusterResponse {
     pub(crate) info: ClusterInfo,
     /// `None` from servers of earlier releases.
     pub(crate) service_account_key: Option<String>,
+    /// `None` for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cluster_domain: Option<String>,
 }
 
 impl ClusterResponse {
     /// `key` is the ID of the key with which all servers sign tokens, or empty while they change to another one.
     pub fn new(info: ClusterInfo, key: String) -> ClusterResponse {
-        ClusterResponse { info, service_account_key: Some(key) }
+        ClusterResponse { info, service_account_key: Some(key), cluster_domain: None }
+    }
+
+    /// Names the DNS domain of Services, or `None` for the default.
+    #[must_use]
+    pub fn with_domain(self, cluster_domain: Option<String>) -> ClusterResponse {
+        ClusterResponse { cluster_domain, ..self }
+    }
+
+    /// The DNS domain of Services.
+    pub fn domain(&self) -> &str {
+        self.cluster_domain.as_deref().unwrap_or(crate::dns::DEFAULT_DOMAIN)
     }
 }
 

@@ -122,7 +122,7 @@ impl Follower {
             }
             response => response?,
         };
-        let ClusterResponse { info, service_account_key: key } = response;
+        let ClusterResponse { info, service_account_key: key, .. } = response;
         if info != self.membership.info {
             ensure!(info.cluster_id == self.membership.info.cluster_id, "the server is of another cluster");
             Verifier::new("the cluster's CA", info.ca_bundle.as_bytes())?;

@@ -5,6 +5,7 @@
 //! public API. Its errors are messages for the machine's administrator, with their causes; no caller inspects them.
 
 mod annotations;
+mod arguments;
 mod balancer;
 mod certificates;
 pub mod changes;
@@ -41,6 +42,7 @@ mod view;
 mod volumes;
 mod worker;
 
+pub use arguments::{KubeletArgument, ProxyArgument};
 pub use features::{NodeFeatures, PodNetwork};
 pub use files::{NodeLayout, NodeSettings, Taint};
 pub use leave::{check_uninstall, leave, stop, uninstall};

@@ -7,7 +7,7 @@ use kelson_wire::kube::{ApiError, Kubeconfig};
 use serde::{Deserialize, Serialize};
 
 use crate::certificates::KubeletCertificates;
-use crate::discovery::{CLUSTER_PATH, ClusterInfo};
+use crate::discovery::{CLUSTER_PATH, ClusterInfo, ClusterResponse};
 use crate::files::NodeLayout;
 use crate::{credentials, proxy_token};
 
@@ -25,6 +25,9 @@ pub struct Membership {
     pub joined_with: String,
     /// The latest that the servers have published.
     pub info: ClusterInfo,
+    /// The DNS domain of Services, which never changes; `None` for the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster_domain: Option<String>,
 }
 
 impl Membership {
@@ -80,7 +83,8 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig, own: &KubeletCer
             let renewed =
                 tokio::time::timeout(RENEWAL_PATIENCE, proxy_token::request(bootstrap, Some(own), None)).await;
             let proxy_token = renewed.ok().and_then(Result::ok).map_or_else(|| token.clone(), |renewed| renewed.text);
-            return Ok(Enrolment { proxy_token, membership: Some(Membership { joined_with, info }) });
+            let membership = Membership { joined_with, info, cluster_domain: known.cluster_domain.clone() };
+            return Ok(Enrolment { proxy_token, membership: Some(membership) });
         }
 
         // Another cluster must not see the earlier token.
@@ -88,19 +92,24 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig, own: &KubeletCer
         let earlier = earlier.filter(|_| is_known);
         let proxy_token = proxy_token::request(bootstrap, is_known.then_some(own), earlier).await?.text;
         let client = credentials::client(&Kubeconfig { token: proxy_token.clone(), ..bootstrap.clone() })?;
-        let info = match client.get_path::<ClusterInfo>(CLUSTER_PATH, &[]).await {
+        let cluster = match client.get_path::<ClusterResponse>(CLUSTER_PATH, &[]).await {
             Err(ApiError::Status { code: 403 | 404, .. }) => None,
-            info => Some(info.context(CLUSTER_PATH)?),
+            cluster => Some(cluster.context(CLUSTER_PATH)?),
         };
         if let Some(known) = &recorded {
             ensure!(
-                info.as_ref().is_some_and(|info| info.cluster_id == known.info.cluster_id),
+                cluster.as_ref().is_some_and(|cluster| cluster.info.cluster_id == known.info.cluster_id),
                 "{} has a node of another cluster; remove it with `kelson node leave --data-dir {}`",
                 layout.folder.display(),
                 kelson_common::shell_words::quote_path(&layout.folder)
             );
         }
-        Ok(Enrolment { proxy_token, membership: info.map(|info| Membership { joined_with, info }) })
+        let membership = cluster.map(|ClusterResponse { info, cluster_domain, .. }| Membership {
+            joined_with,
+            info,
+            cluster_domain,
+        });
+        Ok(Enrolment { proxy_token, membership })
     };
     let late = || anyhow!("{} does not answer; check that most of the servers run", bootstrap.server);
     tokio::time::timeout(TIMEOUT, calls).await.map_err(|_| late())?

@@ -117,6 +117,13 @@ impl RealNode {
                 let adopting = network::families::adopt(&mut self.machine, &self.programs, info, &recorded);
                 let Some(()) = stop.run_until_cancelled(adopting).await.transpose()? else { return Ok(()) };
             }
+            if let Some(domain) = membership.as_ref().and_then(|membership| membership.cluster_domain.as_deref()) {
+                let own = self.settings.kubelet.entry("clusterDomain").or_insert_with(|| domain.into());
+                ensure!(
+                    *own == domain,
+                    "the cluster has the domain {domain}: remove clusterDomain from --kubelet-config"
+                );
+            }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
             if settings.features != NodeFeatures::default() || self.programs.endpoint.is_some() {
                 checks::require(checks::of_features(&self.programs, &layout.folder, &settings.features))?;

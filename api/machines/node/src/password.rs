@@ -19,6 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::certificates::KubeletCertificates;
 use crate::changes::Changes;
 use crate::credentials;
+use crate::dns::DOMAIN_HEADER;
 use crate::files::NodeLayout;
 use crate::machine::NodeMachine;
 use crate::network::addresses::IPV6_HEADER;
@@ -87,7 +88,7 @@ impl Claimant {
     async fn claim(&self, config: &Kubeconfig) -> Result<NameGrant> {
         let claim = NameClaim { password: self.password()?, address: self.machine.address };
         let request = http::Request::post(format!("{NODES_PATH}/{}", self.machine.name)).header(IPV6_HEADER, "true");
-        let request = request.body(Bytes::from(serde_json::to_vec(&claim)?))?;
+        let request = request.header(DOMAIN_HEADER, "true").body(Bytes::from(serde_json::to_vec(&claim)?))?;
         let answered = timeout(TIMEOUT, exchange(config, request)).await;
         let (status, body) = answered.context("no server answers; check that most of them run")??;
         if status.is_success() {

@@ -190,7 +190,8 @@ impl Session<'_> {
             // After a boot the kernel has no rules, and no pod may start before they are back.
             enforced.cancelled().await;
         };
-        let kubelet = Daemon::new(programs, self.layout, "kubelet", self.kubelet_arguments());
+        let must_start = self.overrides.fails_with_programs;
+        let kubelet = Daemon { must_start, ..Daemon::new(programs, self.layout, "kubelet", self.kubelet_arguments()) };
         let stop = tasks.token();
         tasks.start("kubelet", async move {
             match stop.run_until_cancelled(prepared).await {
@@ -200,8 +201,12 @@ impl Session<'_> {
         });
         if features.proxy {
             let config = format!("--config={}", self.layout.config("kube-proxy.json").display());
-            let proxy = Daemon::new(programs, self.layout, "kube-proxy", vec![config]);
+            let further = self.overrides.kube_proxy_flags.iter().map(|flag| format!("--{flag}"));
+            let arguments = std::iter::once(config).chain(further).collect();
+            let proxy = Daemon { must_start, ..Daemon::new(programs, self.layout, "kube-proxy", arguments) };
             tasks.start("kube-proxy", proxy.run(tasks.token()));
+        } else if must_start && !(self.overrides.kube_proxy.is_empty() && self.overrides.kube_proxy_flags.is_empty()) {
+            tracing::warn!("--kube-proxy-arg has no effect, because the cluster has --disable kube-proxy");
         }
         Ok(Agents { client, annotations, nodes })
     }

@@ -7,6 +7,7 @@ use kelson_wire::kube::Kubeconfig;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use crate::arguments::{self, KubeletArgument, ProxyArgument};
 use crate::checks;
 use crate::discovery::{self, ClusterInfo, JoinToken, SERVER_NAME};
 use crate::features::NodeFeatures;
@@ -18,7 +19,10 @@ use crate::overrides::ProgramOverrides;
 use crate::programs::NodePrograms;
 
 /// A machine that has passed its checks, and has not joined yet.
-pub struct Worker(RealNode);
+pub struct Worker {
+    node: RealNode,
+    overrides: ProgramOverrides,
+}
 
 impl Worker {
     /// Checks what every node needs, and changes nothing.
@@ -53,7 +57,17 @@ impl Worker {
         for archive in &images {
             ensure!(archive.is_file(), "--image {}: no such file", archive.display());
         }
-        Ok(Worker(RealNode { images, ..RealNode::new(programs, machine, layout, settings, Kubeconfig::default()) }))
+        let node = RealNode { images, ..RealNode::new(programs, machine, layout, settings, Kubeconfig::default()) };
+        Ok(Worker { node, overrides: ProgramOverrides::default() })
+    }
+
+    /// Gives the kubelet and kube-proxy further flags.
+    ///
+    /// # Errors
+    /// One of the programs refuses its flags.
+    pub fn with_arguments(self, kubelet: &[KubeletArgument], proxy: &[ProxyArgument]) -> Result<Worker> {
+        arguments::check(&self.node.programs, kubelet, proxy)?;
+        Ok(Worker { overrides: arguments::overrides(kubelet, proxy), ..self })
     }
 
     /// Checks what a cluster without the parts `disabled` needs. [`Worker::run`] does so once it knows them.
@@ -62,7 +76,7 @@ impl Worker {
     /// Names all that the machine lacks, with remedies.
     pub fn check(&self, disabled: &[String]) -> Result<()> {
         let features = NodeFeatures::of(&ClusterInfo { disabled: disabled.to_vec(), ..ClusterInfo::default() });
-        checks::require(checks::of_features(&self.0.programs, &self.0.layout.folder, &features))
+        checks::require(checks::of_features(&self.node.programs, &self.node.layout.folder, &features))
     }
 
     /// Checks that the machine and its flags suit the IP families of a cluster with these pod ranges.
@@ -71,12 +85,26 @@ impl Worker {
     /// Names what the machine lacks, with its remedy.
     pub async fn check_families(mut self, cluster_cidr: &str, disabled: &[String]) -> Result<()> {
         let info = ClusterInfo { cluster_cidr: cluster_cidr.into(), disabled: disabled.to_vec(), ..Default::default() };
-        crate::network::families::adopt(&mut self.0.machine, &self.0.programs, &info, &[]).await
+        crate::network::families::adopt(&mut self.node.machine, &self.node.programs, &info, &[]).await
     }
 
-    /// The node, for a cluster whose server, CA and bootstrap token are known.
+    /// The node, for a cluster whose server, CA and bootstrap token are known. It lacks the flags of
+    /// [`Worker::with_arguments`].
     pub fn with_kubeconfig(self, bootstrap: Kubeconfig) -> RealNode {
-        RealNode { bootstrap, ..self.0 }
+        RealNode { bootstrap, ..self.node }
+    }
+
+    /// Runs the node in such a cluster until `stop`. Sends a message to `ready` when the node is Ready.
+    ///
+    /// # Errors
+    /// Those of [`RealNode::run`].
+    pub async fn run_in(
+        self,
+        bootstrap: Kubeconfig,
+        stop: CancellationToken,
+        ready: oneshot::Sender<()>,
+    ) -> Result<()> {
+        RealNode { bootstrap, ..self.node }.run_with(self.overrides, stop, ready).await
     }
 
     /// Runs the node until `stop`. Sends a message to `ready` when the node is Ready. A node that has joined with this
@@ -97,7 +125,7 @@ impl Worker {
         );
         let is_pinned =
             |authority: &String| JoinToken::new(authority, "").is_some_and(|pin| pin.ca_hash == token.ca_hash);
-        let authority = match Membership::load(&self.0.layout).map(|known| known.joined_with).filter(is_pinned) {
+        let authority = match Membership::load(&self.node.layout).map(|known| known.joined_with).filter(is_pinned) {
             Some(authority) => authority,
             None => match stop.run_until_cancelled(discovery::pinned_authority(&url, &token)).await {
                 Some(fetched) => fetched?,
@@ -108,7 +136,7 @@ impl Worker {
         let mut bootstrap =
             Kubeconfig { server: url, certificate_authority, token: token.credential, ..Default::default() };
         bootstrap.options.tls_server_name = SERVER_NAME.into();
-        self.with_kubeconfig(bootstrap).join(ProgramOverrides::default(), stop, ready).await
+        RealNode { bootstrap, ..self.node }.join(self.overrides, stop, ready).await
     }
 }
 
@@ -129,7 +157,8 @@ mod tests {
         };
         let layout = NodeLayout { folder: folder.path().join("node") };
         let settings = NodeSettings::new(crate::dns::DEFAULT_ADDRESS);
-        let worker = Worker(RealNode::new(NodePrograms::none(), machine, layout, settings, Kubeconfig::default()));
+        let node = RealNode::new(NodePrograms::none(), machine, layout, settings, Kubeconfig::default());
+        let worker = Worker { node, overrides: ProgramOverrides::default() };
         let token = JoinToken { ca_hash: "0".repeat(64), credential: "server:secret".into() };
         let running = tokio::spawn(worker.run(String::new(), token, CancellationToken::new(), oneshot::channel().0));
         assert!(running.await.unwrap().unwrap_err().to_string().contains("`kelson node token`"));

@@ -17,7 +17,8 @@ use crate::keys::KEYS_FORMAT;
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, ServerReport};
 
-/// The administrator's settings with the cluster's keys and addresses.
+/// The administrator's settings with the cluster's keys and addresses. Without an issuer of tokens, it is the API
+/// server's name in the cluster domain.
 pub fn config(
     options: &ServerOptions,
     credentials: &Credentials,
@@ -36,6 +37,9 @@ pub fn config(
     config.pods_through_kubelets = false;
     config.exclusive_nodes = true;
     config.authentication.bootstrap_tokens = true;
+    if config.authentication.service_account_issuers.is_empty() {
+        config.authentication.service_account_issuers = vec![format!("https://{}", keys.settings.api_name())];
+    }
     config.authentication.signing_key = Some(keys.service_account_key.clone());
     config.authentication.service_account_keys = keys.verifying_keys();
     config.authentication.request_header = Some(RequestHeaderConfig::new(&keys.bundle(|set| &set.proxy)));

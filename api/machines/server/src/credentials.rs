@@ -20,16 +20,9 @@ pub const MASTERS: &str = "system:masters";
 const ADMIN: &str = "kubernetes-admin";
 /// Time between two looks at the clock. A timer alone would miss a clock that is set, or a machine that sleeps.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Names of every API server.
-const API_NAMES: [&str; 7] = [
-    "localhost",
-    "127.0.0.1",
-    "::1",
-    "kubernetes",
-    "kubernetes.default",
-    "kubernetes.default.svc",
-    "kubernetes.default.svc.cluster.local",
-];
+/// Names of every API server, beside the one in the cluster domain.
+const API_NAMES: [&str; 6] =
+    ["localhost", "127.0.0.1", "::1", "kubernetes", "kubernetes.default", "kubernetes.default.svc"];
 
 /// The certificates of one renewal, and the keys that they were made of.
 pub struct Credentials {
@@ -192,7 +185,9 @@ impl Credentials {
         let addresses = [keys.settings.service_address(1), options.advertise, options.bind];
         let addresses = addresses.into_iter().chain(second_address).filter(|address| !address.is_unspecified());
         let mut hosts = Vec::from(API_NAMES.map(String::from));
-        hosts.extend(addresses.map(|address| address.to_string()).chain([options.name.clone()]));
+        hosts.extend(
+            addresses.map(|address| address.to_string()).chain([options.name.clone(), keys.settings.api_name()]),
+        );
         hosts.extend(options.tls_sans.iter().cloned());
         hosts.sort();
         hosts.dedup();

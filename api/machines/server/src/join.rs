@@ -54,7 +54,7 @@ pub async fn found(options: &ServerOptions, version: &VersionOptions) -> Result<
     options.data_dir.check_no_token()?;
     let record = new_record(options)?;
     let keys = ClusterKeys::generate(options.new_settings()?, SystemTime::now())?;
-    let keys = options.data_dir.add_imported_ca(keys)?;
+    let keys = options.data_dir.add_imported_ca(version.founding.apply(keys).await?)?;
     let first_version = version.wanted.unwrap_or(KubernetesVersion::NEWEST);
     preflight::check_server(options, &version.features, &keys, first_version).await?;
 
@@ -85,6 +85,7 @@ async fn check_join(
     present: KubernetesVersion,
 ) -> Result<()> {
     version.check_join(present)?;
+    version.founding.check(keys)?;
     preflight::check_server(options, &version.features, keys, present).await
 }
 

@@ -10,6 +10,7 @@ use kelson_wire::kube::{Gvr, Https};
 use kelson_wire::store::Store;
 use serde::Deserialize;
 
+use crate::founding::FoundingOptions;
 use crate::records::RETRY_INTERVAL;
 use crate::{protocol, stored_objects};
 
@@ -23,6 +24,8 @@ pub struct ComponentFeatures {
     pub api_server: FeatureGates,
     pub controllers: kelson_controllers::Features,
     pub scheduler: kelson_scheduler::Features,
+    /// Whether each controller acts as its own service account.
+    pub(crate) has_controller_accounts: bool,
 }
 
 impl ComponentFeatures {
@@ -32,6 +35,7 @@ impl ComponentFeatures {
             api_server: gates,
             controllers: controller_features(gates),
             scheduler: scheduler_features(gates),
+            has_controller_accounts: false,
         }
     }
 }
@@ -44,6 +48,7 @@ pub struct VersionOptions {
     pub(crate) wanted: Option<KubernetesVersion>,
     pub(crate) features: FeaturesOfMinor,
     pub(crate) scheduler_extensions: Extensions,
+    pub(crate) founding: FoundingOptions,
 }
 
 impl VersionOptions {
@@ -56,13 +61,32 @@ impl VersionOptions {
         features: impl Fn(u32) -> Result<ComponentFeatures> + Send + Sync + 'static,
     ) -> Result<VersionOptions> {
         wanted.map(|wanted| features(wanted.minor)).transpose()?;
-        Ok(VersionOptions { wanted, features: Arc::new(features), scheduler_extensions: Extensions::default() })
+        Ok(VersionOptions {
+            wanted,
+            features: Arc::new(features),
+            scheduler_extensions: Extensions::default(),
+            founding: FoundingOptions::default(),
+        })
     }
 
     /// Adds the optional plugins and extenders of the scheduler.
     #[must_use]
     pub fn with_scheduler_extensions(self, scheduler_extensions: Extensions) -> VersionOptions {
         VersionOptions { scheduler_extensions, ..self }
+    }
+
+    /// Adds the settings of a new cluster.
+    #[must_use]
+    pub fn with_founding(self, founding: FoundingOptions) -> VersionOptions {
+        VersionOptions { founding, ..self }
+    }
+
+    /// Chooses whether each controller acts as its own service account, as with `use-service-account-credentials`.
+    #[must_use]
+    pub fn with_controller_accounts(self, has_controller_accounts: bool) -> VersionOptions {
+        let of_minor = self.features.clone();
+        let features = move |minor| of_minor(minor).map(|own| ComponentFeatures { has_controller_accounts, ..own });
+        VersionOptions { features: Arc::new(features), ..self }
     }
 
     /// Reads the cluster's version. Only a new cluster gets the wanted one here.

@@ -7,7 +7,7 @@
 //! | `preflight` | all that can refuse a start, before a cluster is founded, joined or changed |
 //! | `kubernetes_version`, `version_move`, `cordon` | the cluster's version, and the parts of an upgrade |
 //! | `stored_objects` | the writes of boots and maintenance, which pass no admission |
-//! | `ranges` | the address ranges of pods and Services, and their IP families |
+//! | `ranges`, `founding` | the address ranges and their IP families; the cluster domain and the algorithm of tokens |
 //! | `keys` | CAs, keys and settings of the cluster, their sealed form, and the steps of rotations; no I/O |
 //! | `key_management` | the commands for service account keys and a custom CA; the holders of earlier keys |
 //! | `records`, `data_dir` | where these are kept: in the store, and as a copy on each server |
@@ -29,6 +29,7 @@ mod context;
 pub mod cordon;
 mod credentials;
 mod data_dir;
+mod founding;
 mod health;
 mod identity;
 mod join;
@@ -60,9 +61,10 @@ pub use admin::AdminClient;
 pub use backup::BackupSettings;
 pub use backup::choice::{BackupChoice, SeveralHistories};
 pub use data_dir::DataDir;
+pub use founding::FoundingOptions;
 pub use identity::{RecordedIdentity, wait_for_address};
 pub use key_management::protocol::KeyStatus;
-pub use keys::{CustomCa, RotationKind};
+pub use keys::{CustomCa, RotationKind, TokenAlgorithm};
 pub use kubernetes_version::{ComponentFeatures, VersionOptions};
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};

@@ -33,7 +33,12 @@ fn families(ranges: &[IpNet]) -> Vec<IpFamily> {
 impl ClusterRanges {
     pub fn settings(&self, disabled: &[String]) -> ClusterSettings {
         let disabled = disabled.to_vec();
-        ClusterSettings { cluster_cidr: list(&self.pods), service_cidr: list(&self.services), disabled }
+        ClusterSettings {
+            cluster_cidr: list(&self.pods),
+            service_cidr: list(&self.services),
+            disabled,
+            cluster_domain: None,
+        }
     }
 
     /// The ranges of a new cluster. Defaults have the families of the other list, or else that of `advertise`.

@@ -215,6 +215,8 @@ async fn run_member(
     if checked.is_ok() {
         keys.settings.check_ranges(&options.named_settings())?;
         keys.settings.check_advertised(options.advertise)?;
+        launch.version.founding.check(&keys)?;
+        launch.version.founding.warn_of_other_algorithm(&keys);
     }
     let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));
     let mut tasks = TaskGroups::default();

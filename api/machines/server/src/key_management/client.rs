@@ -9,12 +9,14 @@ use tokio::time::{Instant, sleep};
 
 use super::protocol::{KEYS_PATH, KeyChange, KeyStatus};
 use crate::admin::AdminClient;
-use crate::keys::{CustomCa, RotationKind};
+use crate::keys::{CustomCa, RotationKind, TokenAlgorithm};
 use crate::protocol::{Refused, RotationStatus};
 
 /// Times between two reads of the status. To find the holders, the server lists Secrets and Nodes.
 const STEP_INTERVAL: Duration = Duration::from_millis(500);
 const HOLDER_INTERVAL: Duration = Duration::from_secs(5);
+
+const EARLIER_RELEASE: &str = "the running server is of an earlier release: finish the upgrade first";
 
 /// Gets the names of what a command waits for, whenever they change.
 type Report<'a> = &'a (dyn Fn(&str) + Sync);
@@ -35,6 +37,22 @@ impl AdminClient {
     pub async fn rotate_service_account_key(&self, revoke: bool, timeout: Duration, report: Report<'_>) -> Result<()> {
         self.change(if revoke { KeyChange::RevokeServiceAccountKeys } else { KeyChange::RotateServiceAccountKey })
             .await?;
+        self.until_applied(timeout, report).await
+    }
+
+    /// [`AdminClient::rotate_service_account_key`] to a key of this algorithm.
+    ///
+    /// # Errors
+    /// As there, and while a server is of a release without the algorithm.
+    pub async fn rotate_service_account_key_to(
+        &self,
+        algorithm: TokenAlgorithm,
+        revoke: bool,
+        timeout: Duration,
+        report: Report<'_>,
+    ) -> Result<()> {
+        ensure!(!self.keys().await?.signing_algorithm.is_empty(), EARLIER_RELEASE);
+        self.change(KeyChange::ReplaceServiceAccountKey { algorithm, revoke }).await?;
         self.until_applied(timeout, report).await
     }
 
@@ -89,9 +107,7 @@ impl AdminClient {
 
     async fn call_keys<T: DeserializeOwned>(&self, method: Method, body: Vec<u8>) -> Result<T> {
         self.call_with(method, KEYS_PATH, body.into()).await.map_err(|error| match error.downcast_ref() {
-            Some(Refused { status: StatusCode::NOT_FOUND, .. }) => {
-                error.context("the running server is of an earlier release: finish the upgrade first")
-            }
+            Some(Refused { status: StatusCode::NOT_FOUND, .. }) => error.context(EARLIER_RELEASE),
             _ => error,
         })
     }

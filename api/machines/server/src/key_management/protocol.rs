@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::keys::TokenAlgorithm;
+
 /// `GET` has the [`KeyStatus`], and `POST` takes a [`KeyChange`].
 pub const KEYS_PATH: &str = "/kelson/v1/keys";
 /// `GET` has the [`KeyUses`] of the server that is called.
@@ -15,6 +17,11 @@ pub const KEY_USES_PATH: &str = "/kelson/v1/key-uses";
 pub enum KeyChange {
     RotateServiceAccountKey,
     RevokeServiceAccountKeys,
+    /// A rotation or revocation that also chooses the algorithm, which the two above keep.
+    ReplaceServiceAccountKey {
+        algorithm: TokenAlgorithm,
+        revoke: bool,
+    },
     RetireServiceAccountKeys {
         force: bool,
     },
@@ -45,6 +52,8 @@ pub struct KeyStatus {
     pub ca_expires: String,
     /// The `kid` of new tokens of service accounts.
     pub signing_key: String,
+    /// The `alg` of these tokens. Earlier releases leave it empty.
+    pub signing_algorithm: String,
     /// Those of other tokens that are accepted.
     pub verifying_keys: Vec<String>,
     /// What the last change of these keys waits for. It has ended if this is empty.

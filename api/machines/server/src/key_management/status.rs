@@ -28,6 +28,7 @@ pub async fn of(context: &ServerContext, keys: &ClusterKeys) -> Result<KeyStatus
         ca_is_custom: keys.signers.cluster.is_custom(),
         ca_expires: timestamp::format(keys.signers.first_end()),
         signing_key: ids.remove(0),
+        signing_algorithm: keys.signing_algorithm()?.into(),
         verifying_keys: ids,
         waits_for: servers_behind(context, keys).await?,
         ..KeyStatus::default()

@@ -6,16 +6,20 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kelson_node::discovery::JoinToken;
+use kelson_node::dns::DEFAULT_DOMAIN;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::authority::{Authority, CA_LIFE};
 use super::random::{random, random_hex};
+use super::token_algorithm::TokenAlgorithm;
 
 /// Beginning of the credential in a token for servers.
 pub const SERVER_CREDENTIAL: &str = "server:";
 /// Format of [`ClusterKeys`]. It grows only with a change that older servers cannot ignore.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
+/// The format of a cluster with the default domain and without RSA keys.
+pub const ECDSA_FORMAT: u32 = 2;
 /// The format of a cluster without IPv6, which older servers can run.
 const IPV4_FORMAT: u32 = 1;
 
@@ -43,6 +47,9 @@ pub struct ClusterSettings {
     pub service_cidr: String,
     /// Sorted.
     pub disabled: Vec<String>,
+    /// `None` for the default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_domain: Option<String>,
 }
 
 /// A key of the provider `secretbox`, as an EncryptionConfiguration has it.
@@ -168,6 +175,16 @@ impl ClusterSettings {
         Ok(())
     }
 
+    /// The DNS domain of Services.
+    pub fn domain(&self) -> &str {
+        self.cluster_domain.as_deref().unwrap_or(DEFAULT_DOMAIN)
+    }
+
+    /// The full name of the Service `kubernetes`.
+    pub fn api_name(&self) -> String {
+        format!("kubernetes.default.svc.{}", self.domain())
+    }
+
     pub fn is_enabled(&self, part: &str) -> bool {
         !self.disabled.iter().any(|disabled| disabled == part)
     }
@@ -177,7 +194,7 @@ impl ClusterKeys {
     /// The keys of a new cluster.
     pub fn generate(settings: ClusterSettings, now: SystemTime) -> Result<ClusterKeys> {
         Ok(ClusterKeys {
-            format: if settings.has_ipv6() { FORMAT } else { IPV4_FORMAT },
+            format: if settings.has_ipv6() { ECDSA_FORMAT } else { IPV4_FORMAT },
             generation: 1,
             cluster_id: random_hex::<8>()?,
             settings,
@@ -202,9 +219,27 @@ impl ClusterKeys {
         self.in_newest_format()
     }
 
-    /// Keeps out the releases that would replace a custom CA, or verify tokens with one key only.
+    /// The keys of a new cluster with this DNS domain.
+    pub fn with_cluster_domain(mut self, domain: &str) -> ClusterKeys {
+        if domain == DEFAULT_DOMAIN {
+            return self;
+        }
+        self.settings.cluster_domain = Some(domain.into());
+        self.in_newest_format()
+    }
+
+    /// Keeps out the releases that would replace a custom CA, or verify tokens with one key only. With a domain or an
+    /// RSA key, it also keeps out those that would drop the domain, or rotate back to ECDSA.
     pub(super) fn in_newest_format(self) -> ClusterKeys {
-        ClusterKeys { format: FORMAT, ..self }
+        let has_rsa = self.verifying_keys().iter().any(|key| TokenAlgorithm::of(key) == TokenAlgorithm::Rs256);
+        let needed = if has_rsa || self.settings.cluster_domain.is_some() { FORMAT } else { ECDSA_FORMAT };
+        ClusterKeys { format: needed.max(self.format), ..self }
+    }
+
+    /// The format that a server must be able to read.
+    #[cfg(test)]
+    pub fn format(&self) -> u32 {
+        self.format
     }
 
     /// Reads the JSON form. Errors do not quote it.

@@ -5,22 +5,51 @@
 //! - A key stops verifying only by an administrator's command. No clock decides it.
 //! - Only the public half of a key is kept after it has stopped signing.
 
-use anyhow::{Context, Result, ensure};
-use kelson_common::tls::JwsPublicKey;
-use rcgen::KeyPair;
+use anyhow::{Result, ensure};
+use kelson_common::tls::{JwsPrivateKey, JwsPublicKey};
 
 use super::cluster_keys::{AccountKeyStep, ClusterKeys};
+use super::token_algorithm::{TokenAlgorithm, public_key, public_pem};
 
 /// Most keys that verify beside the signing one.
 const MAX_EARLIER: usize = 4;
 
 /// The `kid` in the tokens of a private or public key.
 pub fn key_id(pem: &str) -> Result<String> {
-    let keys = JwsPublicKey::read_all("a service account key", pem.as_bytes())?;
-    Ok(keys.first().context("a service account key is damaged")?.fingerprint())
+    Ok(public_key(pem)?.fingerprint())
 }
 
 impl ClusterKeys {
+    /// The keys of a new cluster with this private key. The further keys in `verifying` verify until they are retired.
+    /// All are RSA or ECDSA, in PEM.
+    pub fn with_account_keys(mut self, signing: &str, verifying: &[String]) -> Result<ClusterKeys> {
+        let signer = JwsPrivateKey::read("the service account key", signing.as_bytes())?;
+        let own = public_pem(signer.public());
+        self.service_account_key = signing.into();
+        self.earlier_account_keys.clear();
+        for text in verifying {
+            for key in JwsPublicKey::read_all("a service account key", text.as_bytes())?.iter().map(public_pem) {
+                if key != own && !self.earlier_account_keys.contains(&key) {
+                    self.earlier_account_keys.push(key);
+                }
+            }
+        }
+        Ok(self.in_newest_format())
+    }
+
+    /// The `alg` of new tokens.
+    pub fn signing_algorithm(&self) -> Result<&'static str> {
+        Ok(public_key(&self.service_account_key)?.algorithm())
+    }
+
+    /// The algorithm of the newest key, which signs now or after the rotation that is under way.
+    pub fn token_algorithm(&self) -> TokenAlgorithm {
+        match &self.account_key_step {
+            Some(AccountKeyStep::Accept(next)) => TokenAlgorithm::of(next),
+            _ => TokenAlgorithm::of(&self.service_account_key),
+        }
+    }
+
     /// The keys that verify tokens. The first one signs.
     pub fn verifying_keys(&self) -> Vec<String> {
         let mut keys = vec![self.service_account_key.clone()];
@@ -44,24 +73,24 @@ impl ClusterKeys {
         matches!(self.account_key_step, Some(AccountKeyStep::Accept(_) | AccountKeyStep::Sign))
     }
 
-    /// The keys at the first step of a rotation.
-    pub fn rotate_account_key(&self) -> Result<ClusterKeys> {
+    /// The keys at the first step of a rotation to this private key.
+    pub fn rotate_account_key(&self, key: String) -> Result<ClusterKeys> {
         ensure!(self.account_key_step.is_none(), "the last change has not ended: see `kelson server keys`");
         ensure!(
             self.earlier_account_keys.len() < MAX_EARLIER,
             "{MAX_EARLIER} earlier keys still verify tokens: run `kelson server retire-keys` first"
         );
 
-        let mut next = self.successor().in_newest_format();
-        next.account_key_step = Some(AccountKeyStep::Accept(KeyPair::generate()?.serialize_pem()));
-        Ok(next)
+        let mut next = self.successor();
+        next.account_key_step = Some(AccountKeyStep::Accept(key));
+        Ok(next.in_newest_format())
     }
 
     /// The keys after the present step.
     pub fn advance_account_key(&self) -> Result<ClusterKeys> {
         let mut next = self.successor();
         if let Some(AccountKeyStep::Accept(key)) = next.account_key_step.take() {
-            next.earlier_account_keys.insert(0, KeyPair::from_pem(&self.service_account_key)?.public_key_pem());
+            next.earlier_account_keys.insert(0, public_pem(&public_key(&self.service_account_key)?));
             next.service_account_key = key;
             next.account_key_step = Some(AccountKeyStep::Sign);
         }
@@ -74,20 +103,16 @@ impl ClusterKeys {
             !self.rotates_account_key(),
             "a rotation is under way: wait for `kelson server rotate service-account-key`"
         );
-        Ok(self.with_only(self.service_account_key.clone()))
+        Ok(self.revoke_account_keys(self.service_account_key.clone()))
     }
 
-    /// The keys with a new one in place of all others, also of one whose rotation is under way.
-    pub fn revoke_account_keys(&self) -> Result<ClusterKeys> {
-        Ok(self.with_only(KeyPair::generate()?.serialize_pem()))
-    }
-
-    fn with_only(&self, key: String) -> ClusterKeys {
-        let mut next = self.successor().in_newest_format();
+    /// The keys with this private key in place of all others, also of one whose rotation is under way.
+    pub fn revoke_account_keys(&self, key: String) -> ClusterKeys {
+        let mut next = self.successor();
         next.service_account_key = key;
         next.earlier_account_keys.clear();
         next.account_key_step = Some(AccountKeyStep::RenewSecrets);
-        next
+        next.in_newest_format()
     }
 }
 
@@ -98,6 +123,12 @@ mod tests {
 
     use super::*;
     use crate::keys::ClusterSettings;
+
+    const RSA_KEY: &str = include_str!("../../../../store/etcd/src/auth/testdata/rsa.txt");
+
+    fn new_key() -> String {
+        rcgen::KeyPair::generate().unwrap().serialize_pem()
+    }
 
     fn signer(keys: &ClusterKeys) -> String {
         key_id(&keys.service_account_key).unwrap()
@@ -116,7 +147,11 @@ mod tests {
         assert!(announced.is_empty() || in_use.iter().all(|id| *id == announced), "nodes may fetch old tokens");
         let Some(depth) = depth.checked_sub(1) else { return };
 
-        let next = if keys.account_key_step.is_some() { keys.advance_account_key() } else { keys.rotate_account_key() };
+        let next = if keys.account_key_step.is_some() {
+            keys.advance_account_key()
+        } else {
+            keys.rotate_account_key(new_key())
+        };
         let next = next.unwrap();
         assert!(accepted(keys).contains(&signer(&next)), "a server that is behind refuses the new tokens");
         assert!(accepted(keys).is_subset(&accepted(&next)), "a key ends without a command");
@@ -127,7 +162,7 @@ mod tests {
             explore(&retired, in_use, depth);
         }
 
-        let revoked = keys.revoke_account_keys().unwrap();
+        let revoked = keys.revoke_account_keys(new_key());
         assert!(accepted(&revoked).is_disjoint(&accepted(keys)));
         explore(&revoked, &[signer(&revoked)].into(), depth);
     }
@@ -143,10 +178,29 @@ mod tests {
         let mut keys = ClusterKeys::generate(ClusterSettings::default(), SystemTime::now()).unwrap();
         assert!(serde_json::to_string(&keys).unwrap().starts_with(r#"{"format":1,"#));
         for _ in 0..MAX_EARLIER {
-            keys = keys.rotate_account_key().unwrap();
+            keys = keys.rotate_account_key(new_key()).unwrap();
             assert!(serde_json::to_string(&keys).unwrap().starts_with(r#"{"format":2,"#));
             keys = keys.advance_account_key().unwrap().advance_account_key().unwrap();
         }
-        assert!(keys.rotate_account_key().err().unwrap().to_string().contains("retire-keys"));
+        assert!(keys.rotate_account_key(new_key()).err().unwrap().to_string().contains("retire-keys"));
+    }
+
+    #[test]
+    fn an_rsa_key_keeps_older_releases_out_from_the_first_step_and_can_be_rotated_away() {
+        let first = ClusterKeys::generate(ClusterSettings::default(), SystemTime::now()).unwrap();
+        let accepting = first.rotate_account_key(RSA_KEY.into()).unwrap();
+        assert_eq!((accepting.format(), accepting.token_algorithm()), (3, TokenAlgorithm::Rs256));
+        assert_eq!(first.revoke_account_keys(RSA_KEY.into()).format(), 3);
+        explore(&accepting, &[signer(&first)].into(), 5);
+    }
+
+    #[test]
+    fn imported_keys_verify_once_each_and_without_their_private_halves() {
+        let first = ClusterKeys::generate(ClusterSettings::default(), SystemTime::now()).unwrap();
+        let other = new_key();
+        let imported = first.clone().with_account_keys(RSA_KEY, &[RSA_KEY.into(), other.clone(), other]).unwrap();
+        assert_eq!((imported.format(), imported.verifying_keys().len()), (3, 2));
+        explore(&imported, &[key_id(RSA_KEY).unwrap()].into(), 3);
+        assert!(first.with_account_keys(&imported.earlier_account_keys[0], &[]).is_err(), "a public key cannot sign");
     }
 }

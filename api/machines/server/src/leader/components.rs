@@ -7,12 +7,14 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Method, Request, Response};
 use kelson_common::tasks::Tasks;
-use kelson_controllers::{Config, PrivateKeyPem, SigningAuthority};
+use kelson_controllers::{Config, Credentials, PrivateKeyPem, SigningAuthority};
 use kelson_kube::User;
 use kelson_raft::Node;
 use kelson_wire::kube::{Body, BoxError, Client, Gvr, Transport, timestamp};
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
 
+use super::controller_accounts;
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::keys::{Authority, ClusterKeys};
 use crate::kubernetes_version::ComponentFeatures;
@@ -45,13 +47,15 @@ impl Transport for LeaderOnly {
 /// Starts the components as some of `tasks`.
 pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks) {
     let client = |component: &str| {
-        let user = format!("system:{component}");
-        let transport = context.gateway.transport(User::new(&user, &[AUTHENTICATED]));
-        Client::new(Arc::new(LeaderOnly { transport, node: context.node.clone() }), &user).with_field_manager(component)
+        Client::new(transport_of(context, component), &format!("system:{component}")).with_field_manager(component)
     };
     let config = controllers_config(&context.options, keys);
     let features = context.features.controllers;
-    tasks.start("controllers", kelson_controllers::run_with(client(CONTROLLERS), config, features, tasks.token()));
+    if context.features.has_controller_accounts {
+        tasks.start("controllers", run_with_accounts(context.clone(), config, tasks.token()));
+    } else {
+        tasks.start("controllers", kelson_controllers::run_with(client(CONTROLLERS), config, features, tasks.token()));
+    }
     let usual = kelson_kube::FeatureGates::new(context.features.api_server.emulated_minor(), &[].into());
     let published =
         context.scheduler.publish(context.admin(), ComponentFeatures::new(usual.unwrap_or_default()).scheduler);
@@ -62,10 +66,33 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
         kelson_scheduler::run_configured(client(SCHEDULER), context.scheduler.clone(), metrics, tasks.token());
     tasks.start("scheduler", scheduling.map(anyhow::Ok));
     let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
-    let addons = kelson_addons::run_with(transport, context.info(), context.health.reporter(), tasks.token());
+    let domain = keys.settings.domain().to_owned();
+    let addons = kelson_addons::run_with(transport, context.info(), domain, context.health.reporter(), tasks.token());
     tasks.start("add-ons", addons);
     let leases = keep_leases(context.objects.clone(), context.options.name.clone());
     tasks.start("leases", tasks.token().run_until_cancelled_owned(leases).map(|_| anyhow::Ok(())));
+}
+
+/// Calls in this process as the user of a component.
+fn transport_of(context: &ServerContext, component: &str) -> Arc<dyn Transport> {
+    let transport = context.gateway.transport(User::new(&format!("system:{component}"), &[AUTHENTICATED]));
+    Arc::new(LeaderOnly { transport, node: context.node.clone() })
+}
+
+/// Runs each controller as its own service account.
+async fn run_with_accounts(context: Arc<ServerContext>, config: Config, stop: CancellationToken) -> anyhow::Result<()> {
+    let transport = Arc::new(controller_accounts::connect(&context.options, &context.keys())?);
+    let anonymous: Arc<dyn Transport> = Arc::new(LeaderOnly { transport, node: context.node.clone() });
+    let credentials = Credentials { manager: transport_of(&context, CONTROLLERS), anonymous: Some(anonymous) };
+    let admin = context.admin();
+    let allowing = async {
+        controller_accounts::allow_approvals(&admin).await;
+        std::future::pending::<std::convert::Infallible>().await
+    };
+    tokio::select! {
+        never = allowing => match never {},
+        ended = kelson_controllers::run_as_with(credentials, config, context.features.controllers, stop) => Ok(ended?),
+    }
 }
 
 /// The administrator's settings with the cluster's keys and ranges.

@@ -5,6 +5,7 @@
 
 mod account_key;
 mod components;
+mod controller_accounts;
 mod learners;
 mod rotation;
 

@@ -9,7 +9,7 @@ use super::refusal::Refusal;
 use crate::context::{ServerContext, member_name};
 use crate::key_management::protocol::{KeyChange, KeyStatus};
 use crate::key_management::{backups, node_admission, status};
-use crate::keys::{ClusterKeys, CustomCa, KEYS_FORMAT, RotationKind};
+use crate::keys::{ClusterKeys, CustomCa, ECDSA_FORMAT, KEYS_FORMAT, RotationKind, TokenAlgorithm};
 use crate::records::StoredKeys;
 
 pub async fn status(context: &ServerContext) -> Result<KeyStatus> {
@@ -19,12 +19,23 @@ pub async fn status(context: &ServerContext) -> Result<KeyStatus> {
 /// Stores the first step of a change. A rotation that is under way is not begun again.
 pub async fn change(context: &ServerContext, user: &str, change: KeyChange) -> Result<(), Refusal> {
     let StoredKeys { keys, revision } = context.records.keys().await?;
-    require_this_release(context, &change).await?;
+    let (algorithm, revokes) = match change {
+        KeyChange::ReplaceServiceAccountKey { algorithm, revoke } => (algorithm, revoke),
+        _ => (keys.token_algorithm(), matches!(change, KeyChange::RevokeServiceAccountKeys)),
+    };
+    let format = if algorithm == TokenAlgorithm::Rs256 { KEYS_FORMAT } else { ECDSA_FORMAT };
+    require_format(context, format, revokes).await?;
 
     let (what, next) = match change {
-        KeyChange::RotateServiceAccountKey if keys.rotates_account_key() => return Ok(()),
-        KeyChange::RotateServiceAccountKey => ("rotation of the service account key", keys.rotate_account_key()),
-        KeyChange::RevokeServiceAccountKeys => ("revocation of the service account keys", keys.revoke_account_keys()),
+        KeyChange::RotateServiceAccountKey | KeyChange::ReplaceServiceAccountKey { revoke: false, .. } => {
+            if keys.rotates_account_key() && keys.token_algorithm() == algorithm {
+                return Ok(());
+            }
+            ("rotation of the service account key", keys.rotate_account_key(algorithm.generate_key().await?))
+        }
+        KeyChange::RevokeServiceAccountKeys | KeyChange::ReplaceServiceAccountKey { revoke: true, .. } => {
+            ("revocation of the service account keys", Ok(keys.revoke_account_keys(algorithm.generate_key().await?)))
+        }
         KeyChange::RetireServiceAccountKeys { .. } if keys.verifying_keys().len() == 1 => return Ok(()),
         KeyChange::RetireServiceAccountKeys { force } => {
             let holders = if force { Vec::new() } else { status::of(context, &keys).await?.holders };
@@ -86,14 +97,14 @@ fn rotate_ca(keys: &ClusterKeys, custom: Option<String>) -> Result<Option<Cluste
 }
 
 /// A server that cannot read the next keys would go on with the present ones.
-async fn require_this_release(context: &ServerContext, change: &KeyChange) -> Result<(), Refusal> {
+async fn require_format(context: &ServerContext, format: u32, revokes: bool) -> Result<(), Refusal> {
     let reports = context.records.reports().await?;
     for member in context.node.members() {
         let why = match reports.get(&member.id) {
-            Some(report) if report.keys_format >= KEYS_FORMAT => continue,
+            Some(report) if report.keys_format >= format => continue,
             Some(_) => "is of an earlier release: finish the upgrade first",
             // It reads the keys before it serves, and an emergency cannot wait for it.
-            None if matches!(change, KeyChange::RevokeServiceAccountKeys) => continue,
+            None if revokes => continue,
             None => "has not finished its first start: wait for it, or remove it",
         };
         return Err(Refusal::conflict(format!("the server {} {why}", member_name(&member))));

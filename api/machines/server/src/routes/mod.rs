@@ -79,7 +79,9 @@ impl Routes {
             }
             (Method::GET, CLUSTER_PATH, None) => {
                 require(user, AUTHENTICATED)?;
-                json(&ClusterResponse::new(context.info(), context.keys().announced_key()?))
+                let keys = context.keys();
+                let cluster = ClusterResponse::new(context.info(), keys.announced_key()?);
+                json(&cluster.with_domain(keys.settings.cluster_domain.clone()))
             }
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
                 let user = require(user, "system:nodes")?;
@@ -92,6 +94,7 @@ impl Routes {
             (Method::POST, NODES_PATH, Some(name)) => {
                 let user = require(user, AUTHENTICATED)?;
                 nodes::check_families(context, request.headers())?;
+                nodes::check_domain(context, request.headers())?;
                 json(&nodes::claim(context, user, name, &read_body(request).await?).await?)
             }
             (Method::GET, METRICS_PATH, None) => self.metrics(require(user, AUTHENTICATED)?).await,

@@ -9,6 +9,7 @@ use http::StatusCode;
 use kelson_kube::{Enrollment, User};
 use kelson_node::addresses::IPV6_HEADER;
 use kelson_node::credentials::{JOINING_GROUP, SERVERS_GROUP};
+use kelson_node::dns::DOMAIN_HEADER;
 use kelson_node::objects::NodeView;
 use kelson_node::password::{NameClaim, NameGrant};
 use kelson_objects::Object;
@@ -88,6 +89,16 @@ pub fn check_families(context: &ServerContext, headers: &http::HeaderMap) -> Res
         ));
     }
     Ok(())
+}
+
+/// Refuses a node of a release that knows only the default domain. Its pods would resolve no short name of a Service.
+pub fn check_domain(context: &ServerContext, headers: &http::HeaderMap) -> Result<(), Refusal> {
+    match &context.keys().settings.cluster_domain {
+        Some(domain) if !headers.contains_key(DOMAIN_HEADER) => Err(Refusal::conflict(format!(
+            "the cluster has the domain {domain}, which this release of Kelson cannot use: upgrade this machine"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Binds `name` to the password of the claim, unless another machine has the name or the address.

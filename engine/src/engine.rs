@@ -11,6 +11,7 @@ use crate::backend::logged::LoggedEntry;
 use crate::backend::{Batch, Space};
 use crate::command::{Command, Outcome};
 use crate::compaction::Compaction;
+use crate::read::decision::{DecisionCheck, needs_values};
 use crate::read::hash;
 use crate::snapshot::{RecordSource, SharedState, Snapshot};
 use crate::stored_state::{STATE, State, meta_key};
@@ -53,7 +54,7 @@ impl Default for EngineOptions {
 }
 
 /// Whether the outcomes of an entry contain the keys and values that its commands ask for. The changes of the state
-/// and the errors are the same in both cases.
+/// and the refusals are the same in both cases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Responses {
     /// A client waits for the outcomes.
@@ -87,6 +88,8 @@ pub struct Engine {
     /// Revisions that the index has dropped and the backend still has. The revisions of each key are in ascending
     /// order.
     pub(crate) dropped: VecDeque<Revision>,
+    /// Why a value that only the response of the current command needs could not be read.
+    pub(crate) unread: Option<String>,
     pub(crate) failed: bool,
 }
 
@@ -115,11 +118,22 @@ impl Engine {
         self.logged = entry;
     }
 
+    /// Reads the values on which the effects of the next commands can depend. Nothing changes, so after an error the
+    /// caller can repair them and try again, which it cannot after an error of [`Engine::apply`].
+    ///
+    /// # Errors
+    /// [`Error::Storage`] if one of them cannot be read.
+    pub fn check_decidable(&self, commands: &[Command]) -> Result<(), Error> {
+        let check = DecisionCheck { tree: &self.tree, auth: &self.auth, shared: &self.shared };
+        commands.iter().filter(|command| needs_values(command)).try_for_each(|command| check.command(command))
+    }
+
     /// Applies the commands of one or more entries. One atomic write stores the changes, the position `applied` of the
     /// last entry, and the named values in `meta`. Then the new revision is published and the watchers receive their
     /// events.
     ///
-    /// A refused command changes nothing; the result has its error at the same position.
+    /// A refused command changes nothing; the result has its error at the same position. An [`Error::Storage`] there
+    /// means that the command was carried out, and that a value for its response could not be read.
     ///
     /// # Errors
     /// [`Error::OutOfOrder`] for entries that were already applied; nothing changes. [`Error::Storage`] when the
@@ -170,8 +184,8 @@ impl Engine {
         let mut outcomes = Vec::with_capacity(commands.len());
         for command in commands {
             match self.execute(command, responses == Responses::Complete) {
-                Err(fatal @ Error::Storage(_)) => return Err(fatal),
-                outcome => outcomes.push(outcome),
+                Err(Error::Storage(fatal)) => return Err(self.shared.failed_read(fatal)),
+                outcome => outcomes.push(self.unread.take().map_or(outcome, |why| Err(incomplete_response(&why)))),
             }
         }
         self.applied = Some(applied);
@@ -273,6 +287,10 @@ impl Engine {
     pub fn state_hash(&self) -> Result<u64, Error> {
         hash::state(&self.shared).map(|(hash, _)| hash)
     }
+}
+
+fn incomplete_response(why: &str) -> Error {
+    Error::Storage(format!("the request was carried out, but its response cannot be read: {why}"))
 }
 
 /// The first key that a command looks up.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::alarm::Alarm;
 use crate::auth::{Auth, Listeners, Tokens};
 use crate::backend::size::StoreSize;
-use crate::backend::{Backend, Space, SpaceKey};
+use crate::backend::{Backend, Space, SpaceKey, remedy};
 use crate::lease::LeaseTable;
 use crate::read::pinned_revisions::PinnedRevisions;
 use crate::record::blocks::{RecordBlock, RecordBlocks};
@@ -63,6 +63,12 @@ pub(crate) trait RecordSource {
 }
 
 impl SharedState {
+    /// Returns the error for a read that has failed. The backend has recorded its own errors, which have a remedy, but
+    /// not those of decoding.
+    pub(crate) fn failed_read(&self, what: String) -> Error {
+        if what.contains(remedy::SEPARATOR) { Error::Storage(what) } else { self.backend.damaged(&what) }
+    }
+
     /// Returns the records at the ascending revisions `at`. Records of a large range are often close together, so block
     /// reads find many of them.
     fn fetch(&self, at: &[Revision]) -> Result<Vec<Option<Bytes>>, Error> {
@@ -74,7 +80,8 @@ impl SharedState {
         let rest = &at[found.len()..];
         let mut uncached = Vec::new();
         for neighbours in rest.chunk_by(|one, next| RecordBlock::number(*one) == RecordBlock::number(*next)) {
-            match self.record_blocks.get(&*self.backend, neighbours, published)? {
+            // A block also has records that this read does not need. Their damage must not fail it.
+            match self.record_blocks.get(&*self.backend, neighbours, published).unwrap_or(None) {
                 Some(block) => found.extend(block.records(neighbours)),
                 None => {
                     for at in neighbours {

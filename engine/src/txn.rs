@@ -137,6 +137,21 @@ impl Engine {
         record::key_value(at, &self.record(at)?.ok_or_else(|| missing_record(at.main))?)
     }
 
+    fn load_all(&self, at: &[Revision]) -> Result<Vec<KeyValue>, Error> {
+        let records = at.iter().zip(self.records(at)?);
+        records.map(|(&at, bytes)| record::key_value(at, &bytes.ok_or_else(|| missing_record(at.main))?)).collect()
+    }
+
+    /// Takes the result of a read that only the response needs. If it has failed, the command continues as on the
+    /// members that do not read, and only its response fails.
+    fn for_response<T: Default>(&mut self, read: Result<T, Error>) -> Result<T, Error> {
+        let Err(Error::Storage(what)) = read else { return read };
+        if let Error::Storage(why) = self.shared.failed_read(what) {
+            self.unread = Some(why);
+        }
+        Ok(T::default())
+    }
+
     fn check_put(&self, put: &Put) -> Result<(), Error> {
         if put.lease != 0 && !self.shared.leases.exists(put.lease) {
             return Err(Error::LeaseNotFound);
@@ -147,7 +162,13 @@ impl Engine {
 
     fn put(&mut self, put: &Put, reads: bool) -> Result<Option<KeyValue>, Error> {
         let returns_old = put.prev_kv && reads;
-        let old = if returns_old || put.ignore_value { self.load(&put.key)? } else { None };
+        let old = if put.ignore_value {
+            self.load(&put.key)?
+        } else if returns_old {
+            self.for_response(self.load(&put.key))?
+        } else {
+            None
+        };
         let lease = match put.ignore_lease {
             true => self.tree.get(&put.key).map_or(0, |entry| entry.lease),
             false => put.lease,
@@ -227,9 +248,7 @@ impl Engine {
         let mut prev_kvs = Vec::new();
         if delete.prev_kv && reads {
             let at: Vec<Revision> = found.iter().map(|(_, at)| *at).collect();
-            for (&at, bytes) in at.iter().zip(self.records(&at)?) {
-                prev_kvs.push(record::key_value(at, &bytes.ok_or_else(|| missing_record(at.main))?)?);
-            }
+            prev_kvs = self.for_response(self.load_all(&at))?;
         }
         for (key, _) in &found {
             self.delete(key)?;
@@ -278,7 +297,7 @@ impl Engine {
         let mut responses = Vec::with_capacity(ops.len());
         for op in ops {
             responses.push(match op {
-                Op::Range(request) => OpResponse::Range(self.range(request, reads)?),
+                Op::Range(request) => OpResponse::Range(self.for_response(self.range(request, reads))?),
                 Op::Put(put) => OpResponse::Put { prev_kv: self.put(put, reads)? },
                 Op::DeleteRange(delete) => {
                     let (deleted, prev_kvs) = self.delete_range(delete, reads)?;

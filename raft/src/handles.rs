@@ -6,6 +6,7 @@ use kelson_engine::Reader;
 
 use crate::{
     cluster::leader_transfer::LeaderTransfer,
+    healing::Healing,
     leases::{Leases, renewals::Renewals},
     log::LogStore,
     peer::Transport,
@@ -31,6 +32,7 @@ pub(crate) struct Handles {
     pub(crate) reader: Reader,
     pub(crate) log: LogStore,
     pub(crate) defrag: Defrag,
+    pub(crate) healing: Arc<Healing>,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) applies: Arc<ApplyStats>,
 }

@@ -11,6 +11,7 @@
 //! | `pipeline` | how many batches of writes or reads are in flight |
 //! | `log`, `state` | the raft log, and the state machine that applies it |
 //! | `storage` | the data directory: lock, checks before a start, import, defragmentation |
+//! | `healing` | scrubbing, and the repair of damaged values with copies of other members |
 //! | `cluster` | members and their changes, and the checks that their data belongs together |
 //! | `peer` | the protocol between members |
 //! | `runtime` | tasks, timers and the executor of a node |
@@ -24,6 +25,7 @@ mod error;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod handles;
+mod healing;
 mod leases;
 mod log;
 mod node;
@@ -49,6 +51,7 @@ pub use cluster::membership::Change;
 pub use config::{Config, Data};
 pub use deprecated::*;
 pub use error::Error;
+pub use healing::report::Integrity;
 #[cfg(feature = "rocksdb")]
 pub use log::segment::{has_blank_log, has_log};
 pub use node::{Driver, Node};

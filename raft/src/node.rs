@@ -27,6 +27,7 @@ use crate::{
         reconfiguration::ChangeRequest,
     },
     handles::Handles,
+    healing::scrubber::ScrubSettings,
     leases::renewals,
     peer::{CallError, Connection, Kind, PeerServer, message},
     proposal::{
@@ -113,6 +114,8 @@ impl Node {
     /// [`Error::Storage`] for corrupted data, [`Error::Config`].
     pub async fn open(config: Config) -> Result<Node, Error> {
         config.validate()?;
+        // An invalid setting is refused before any file is opened.
+        ScrubSettings::from_environment()?;
         start::on_own_thread(config, NodeStorage::open).await.map(|inner| Node { inner: Arc::new(inner) })
     }
 
@@ -139,6 +142,7 @@ impl Node {
     /// [`Error::Engine`] if the state machine refuses the command. Other errors if it could not be ordered or its
     /// outcome is unknown.
     pub async fn propose(&self, command: Command) -> Result<Outcome, Error> {
+        self.reader().check_decidable(&command)?;
         let answer = self.inner.handles.queue.push(command).map_err(|e| self.explain(e))?;
         self.wait(answer).await
     }
@@ -149,6 +153,7 @@ impl Node {
     /// # Errors
     /// If the command cannot be queued. Then no outcome is delivered.
     pub fn submit(&self, command: Command, inbox: &Arc<Inbox>, number: u64) -> Result<(), Error> {
+        self.reader().check_decidable(&command)?;
         let reply = Reply::Many(Ticket::new(inbox, number));
         self.inner.handles.queue.push_for(command, reply).map_err(|e| self.explain(e))
     }
@@ -269,7 +274,7 @@ impl Node {
     /// visible before the call.
     pub fn status(&self) -> Status {
         let inner = &*self.inner;
-        let failure = inner.failure.get().map(ToString::to_string).or_else(|| inner.handles.reader.failure());
+        let failure = self.liveness_failure().or_else(|| inner.handles.reader.damage().value_failure);
         // raft's metrics follow the state, in a member without others by many entries.
         let newest = inner.handles.reader.applied().map_or(0, |applied| applied.index);
         let metrics = inner.metrics.borrow_watched();
@@ -299,6 +304,11 @@ impl Node {
         status.db_size_in_use = inner.handles.reader.in_use_bytes();
         status.log_size = inner.handles.log.size();
         status
+    }
+
+    /// [`Status::failure`] without damaged values. A restart repairs none of them, and all other keys are served.
+    pub fn liveness_failure(&self) -> Option<String> {
+        self.inner.failure.get().map(ToString::to_string).or_else(|| self.reader().failure())
     }
 
     /// Counters of this member.

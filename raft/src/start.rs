@@ -26,6 +26,7 @@ use crate::{
     },
     codec::Identity,
     handles::Handles,
+    healing::{self, Healing, scrubber::ScrubSettings},
     leases::{
         ExpirySettings, LeaseRevoker, Leases,
         renewals::{Renewals, Renewer},
@@ -114,6 +115,7 @@ struct Maintenance {
 
 /// Starts a node on the current runtime. The caller must run the returned background, which stops the node in order.
 pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inner, BackgroundTasks), Error> {
+    let scrub_settings = ScrubSettings::from_environment()?;
     let engine = parts.open_engine(&config)?;
     #[cfg(feature = "sim")]
     crate::sim::opened(&engine);
@@ -154,6 +156,14 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     if parts.dir.is_some() {
         tasks.push(executor.spawn(parts.monitor()));
         tasks.push(executor.spawn(compaction::collect_values(maintenance.compaction.clone(), handles.defrag.clone())));
+        tasks
+            .extend(scrub_settings.map(|scrub| executor.spawn(healing::scrubber::run(handles.healing.clone(), scrub))));
+    }
+    // A simulated state has no damage, and further timers would change the recorded runs.
+    if !cfg!(feature = "sim") {
+        let Handles { healing, raft, leader_transfer, .. } = handles.clone();
+        tasks.push(executor.spawn(healing::values::run(healing.clone())));
+        tasks.push(executor.spawn(healing::leadership::run(healing, raft, leader_transfer)));
     }
     tasks.push(executor.spawn(changes().run(requested_changes)));
     let limits = Limits { commands: config.max_batch_commands, bytes: config.max_batch_bytes };
@@ -228,7 +238,8 @@ async fn start_raft(
     let Maintenance { flush, compaction, retention, states_sent } = maintenance;
     let thresholds = FlushThresholds { entries: config.snapshot_entries, bytes: config.snapshot_bytes };
     let machine = StateMachine::new(engine, leases.clone(), compaction.clone(), thresholds, flush.clone())?;
-    let machine = machine.with_forwarder(forwarder.clone()).with_log(log.disk());
+    let healing = Arc::new(Healing::new(reader.clone(), transport.clone()));
+    let machine = machine.with_forwarder(forwarder.clone()).with_log(log.disk()).with_healing(healing.clone());
     let applies = machine.applies();
     let applier = machine.applier();
     let network = Network {
@@ -267,6 +278,7 @@ async fn start_raft(
         leases,
         reader,
         log,
+        healing,
         traffic,
         applies,
     })

@@ -35,6 +35,10 @@ impl Health {
         self.recent = None;
     }
 
+    pub(super) fn damage(&self) -> Option<String> {
+        self.damage.clone()
+    }
+
     pub(super) fn failure(&self) -> Option<String> {
         self.damage.as_ref().or(self.recent.as_ref().map(|(text, _)| text)).cloned()
     }

@@ -1,5 +1,10 @@
 //! The durable storage of the engine: a few ordered keyspaces, written in atomic batches.
 
+mod damage;
+#[cfg(feature = "rocksdb")]
+mod damaged_values;
+#[cfg(feature = "rocksdb")]
+mod direct;
 #[cfg(feature = "rocksdb")]
 mod health;
 pub mod logged;
@@ -20,10 +25,12 @@ mod values;
 mod write_pace;
 
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
 
+pub use self::damage::{Damage, DamagedValue, Scrub};
 use self::logged::LoggedEntry;
 #[cfg(feature = "rocksdb")]
 pub use self::values::RocksBackend;
@@ -217,7 +224,7 @@ pub trait Backend: Send + Sync + 'static {
     fn interrupt(&self) {}
 
     /// The failure that makes the backend unhealthy, with its remedy. It includes failures of background work, which no
-    /// call returns. Takes microseconds.
+    /// call returns, but no damaged values. Takes microseconds.
     fn failure(&self) -> Option<String> {
         None
     }
@@ -228,6 +235,34 @@ pub trait Backend: Send + Sync + 'static {
     /// Records that a caller has found invalid data in the backend, and returns the error for it.
     fn damaged(&self, what: &str) -> Error {
         Error::Storage(what.to_owned())
+    }
+
+    /// The damage that is known and not repaired. Takes microseconds.
+    fn damage(&self) -> Damage {
+        Damage::default()
+    }
+
+    /// Up to `limit` of the known damaged values that follow `after`, in the order of their keys. Those that were
+    /// deleted since are forgotten.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when the storage failed.
+    fn damaged_values(&self, _after: Option<&DamagedValue>, _limit: usize) -> Result<Vec<DamagedValue>, Error> {
+        Ok(Vec::new())
+    }
+
+    /// Stores whole records in place of damaged ones, durably, and returns their number. A copy is ignored if it
+    /// differs from what was written, or its record was deleted.
+    ///
+    /// # Errors
+    /// [`Error::Storage`] when the storage failed.
+    fn repair(&self, _copies: &[(DamagedValue, Bytes)]) -> Result<usize, Error> {
+        Ok(0)
+    }
+
+    /// Begins a pass that verifies the files. `None` if the backend has none.
+    fn scrub(self: Arc<Self>) -> Option<Box<dyn Scrub>> {
+        None
     }
 
     /// Calls `read` with a consistent view. Writes continue and are not visible in the view. Replaced values keep their

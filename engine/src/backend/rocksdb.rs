@@ -4,6 +4,8 @@
 //! families, so the disk always contains the state after some batch. RocksDB verifies the checksum of every block that
 //! it reads.
 
+pub(super) mod table_scrub;
+
 use std::cell::{RefCell, RefMut};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,12 +20,13 @@ use rocksdb::{
     WriteOptions,
 };
 
+use super::damaged_values::{DamagedValues, Location};
 use super::health::Health;
 use super::memtable_size::{MemtableSize, MemtableSizing};
 use super::page_cache::{CachedFiles, TableFile};
 use super::rocksdb_tail::check_tails;
 use super::write_pace::WritePace;
-use super::{Backend, Batch, Change, Space, SpaceKey, Visit, remedy};
+use super::{Backend, Batch, Change, Damage, Space, SpaceKey, Visit, remedy};
 use crate::{Error, backend};
 
 /// Numbers of files in level 0 at which writes are slowed down and stopped. They are four times RocksDB's defaults: the
@@ -53,6 +56,9 @@ const READ_AHEAD: usize = 2 << 20;
 /// Pause between two looks at a flush that RocksDB does not wait for, and the longest time of such a flush.
 const FLUSH_POLL: Duration = Duration::from_millis(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(120);
+/// The remedy for a damaged value. That for other damage follows it.
+const VALUE_REMEDY: &str = "wait until another member has supplied the value. If none has it, overwrite or delete its \
+                            key (etcdctl endpoint status names it) and compact the history, or ";
 
 /// A RocksDB directory. It stores values as it gets them, and knows nothing of pointers.
 pub(super) struct Database {
@@ -67,6 +73,7 @@ pub(super) struct Database {
     has_buffered: AtomicBool,
     cached_files: Mutex<CachedFiles>,
     health: Mutex<Health>,
+    pub damaged_values: Mutex<DamagedValues>,
     /// Number of failed flushes and compactions that `health` has seen.
     background_errors: AtomicU64,
     /// Set by [`Backend::interrupt`].
@@ -147,6 +154,7 @@ impl Database {
             has_buffered: AtomicBool::new(false),
             cached_files: Mutex::default(),
             health: Mutex::default(),
+            damaged_values: Mutex::default(),
             background_errors: AtomicU64::new(0),
             interrupted: AtomicBool::new(false),
         }
@@ -238,6 +246,18 @@ impl Database {
         }
         let text = remedy::append(text);
         self.record_failure(&text);
+        Error::Storage(text)
+    }
+
+    /// Records that the value of the record `key` is damaged, and returns the error for it.
+    pub fn damaged_value(&self, key: &[u8], location: Location, what: &str) -> Error {
+        // A database that is only read cannot be repaired.
+        if self.pace.is_none() {
+            return self.damaged(what);
+        }
+        let failure = format!("{}: the store is damaged: {what}", self.path.display());
+        let text = [&failure, remedy::SEPARATOR, VALUE_REMEDY, remedy::REPLACE].concat();
+        self.damaged_values.lock().add(key, location, &text);
         Error::Storage(text)
     }
 
@@ -503,6 +523,12 @@ impl Backend for Database {
 
     fn damaged(&self, what: &str) -> Error {
         self.storage_error(format!("the store is damaged: {what}"))
+    }
+
+    fn damage(&self) -> Damage {
+        let lasting = self.health.lock().damage();
+        let values = self.damaged_values.lock();
+        Damage { values: values.count(), value_failure: values.failure(), lasting }
     }
 
     fn pinned(&self, read: &mut dyn FnMut(&dyn backend::View) -> Result<(), Error>) -> Result<(), Error> {

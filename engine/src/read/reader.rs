@@ -60,10 +60,7 @@ impl Reader {
                 Err(Error::Compacted) if self.shared.snapshot.load().compacted <= at => {
                     return Err(self.shared.backend.damaged(&format!("a record of revision {at} or older is missing")));
                 }
-                // The backend knows its own errors, but not those of decoding.
-                Err(Error::Storage(what)) if self.failure().is_none() => {
-                    return Err(self.shared.backend.damaged(&what));
-                }
+                Err(Error::Storage(what)) => return Err(self.shared.failed_read(what)),
                 Err(Error::Compacted) if request.revision <= 0 && attempt < RETRIES => attempt += 1,
                 Err(error) => return Err(error),
             }
@@ -245,7 +242,8 @@ impl Reader {
         self.shared.backend.interrupt();
     }
 
-    /// The failure that makes the storage unhealthy, with its remedy. Other data may still be read and written.
+    /// The failure that makes the storage unhealthy, with its remedy. Other data may still be read and written. Damaged
+    /// values are in [`Reader::damage`] instead.
     pub fn failure(&self) -> Option<String> {
         self.shared.backend.failure()
     }

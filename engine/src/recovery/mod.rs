@@ -126,6 +126,7 @@ fn load(backend: Arc<dyn Backend>, options: EngineOptions) -> Result<Engine, Err
         // If a crash interrupted the last compaction, the rest of its work is still in the index.
         compaction: (state.compacted >= 0 && tree.summary().garbage > 0).then(Compaction::default),
         dropped: VecDeque::new(),
+        unread: None,
         failed: false,
         tree,
     })

@@ -94,7 +94,13 @@ impl LeaderTransfer {
     /// Transfers the leadership, if this member has it, to the first voter that is ready. That saves the others an
     /// election timeout. Waits one election timeout for such a voter, and one for its election.
     pub(crate) async fn hand_over(&self) {
-        let voters = self.successors();
+        self.hand_over_among(|_| true).await;
+    }
+
+    /// [`LeaderTransfer::hand_over`] to one of the voters that are suitable.
+    pub(crate) async fn hand_over_among(&self, is_suitable: impl Fn(u64) -> bool) {
+        let mut voters = self.successors();
+        voters.retain(|voter| is_suitable(*voter));
         let Some(&most_complete) = voters.last() else { return };
         let successor = if IS_PREPARED { self.first_ready(&voters).await } else { Some(most_complete) };
         let Some(successor) = successor else {

@@ -18,8 +18,8 @@ use crate::{
 const OLDEST: u8 = 1;
 /// Newest supported version. Version 2 added receipts for long frames, which can then exceed 256 MiB. Version 3 added
 /// both for streams of calls, and a deadline for forwarded commands. Version 4 added the digest of the entry before
-/// the first append of a stream.
-const NEWEST: u8 = 4;
+/// the first append of a stream. Version 5 added the calls for repairs.
+const NEWEST: u8 = 5;
 
 const HELLO: u8 = 1;
 const WELCOME: u8 = 2;

@@ -1,5 +1,5 @@
 //! Calls to one member. All callers share a stream, which is opened on demand and after errors. Batches of commands
-//! have a second stream, so that large batches do not delay short calls.
+//! and repairs have further streams, so that their large messages do not delay short calls.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use tokio::{
 
 use super::{
     frame::{Flow, Frame, Frames, RECEIPT},
-    message::{self, CLOCK, DONE, Kind, PROPOSE_BEFORE, REFUSED, TIMED},
+    message::{self, CLOCK, DONE, Kind, PROPOSE_BEFORE, REFUSED, REPAIRS, TIMED},
     round_trip::RoundTrip,
     stream::{Connection, Purpose, broken},
     transport::Transport,
@@ -56,6 +56,7 @@ pub(crate) struct Link {
     target: u64,
     calls: StreamSlot,
     batches: StreamSlot,
+    repairs: StreamSlot,
     /// Number of receipts of the member for long appends.
     receipts: AtomicU64,
     /// Number of calls and new streams from the member.
@@ -108,6 +109,7 @@ impl Link {
             target,
             calls: StreamSlot::default(),
             batches: StreamSlot::default(),
+            repairs: StreamSlot::default(),
             receipts: AtomicU64::new(0),
             incoming: AtomicU64::new(0),
             probes: AtomicBool::new(false),
@@ -165,6 +167,22 @@ impl Link {
             self.round_trip.lock().record(now - sent, now);
         }
         outcome
+    }
+
+    /// Makes a call of [`Kind::Record`] or [`Kind::Damage`]. `None` if the member's release does not know them.
+    pub(crate) async fn call_for_repair(
+        &self,
+        transport: &Transport,
+        kind: Kind,
+        limit: Duration,
+        body: &[u8],
+    ) -> Result<Option<Bytes>, CallError> {
+        let live = self.reach(transport, &self.repairs, limit).await?;
+        if live.version < REPAIRS {
+            return Ok(None);
+        }
+        let call = Call { kind: kind as u8, limit };
+        call_on(transport, &self.repairs, &live, call, |frame| frame.put(body)).await.map(Some)
     }
 
     /// Makes a call of [`Kind::Propose`] with a body of about `length` bytes. `limit` is the timeout for the response.

@@ -18,6 +18,9 @@ use crate::{
 /// First protocol version in which the called member sends receipts and its clock.
 pub(super) const TIMED: u8 = 3;
 
+/// First protocol version with [`Kind::Record`] and [`Kind::Damage`].
+pub(super) const REPAIRS: u8 = 5;
+
 /// Kind of a call to propose a batch with a deadline: the body of [`Kind::Propose`] after 8 bytes with the deadline in
 /// milliseconds of the stream's clock. The leader refuses an expired batch, so commands that have timed out are not
 /// proposed, however long they were in transit.
@@ -45,12 +48,16 @@ pub(crate) enum Kind {
     Change = 9,
     /// The called member's removal is committed. An earlier release closes the stream, and learns it from its probes.
     Removed = 10,
+    /// Returns the whole record of a revision, as a [`PeerRecord`].
+    Record = 11,
+    /// Returns how much damage the called member knows of; 0 for none.
+    Damage = 12,
 }
 
 impl Kind {
     pub(crate) fn of(byte: u8) -> Option<Kind> {
-        use Kind::{Append, Change, Left, PreVote, Propose, Read, Removed, Renew, Transfer, Vote};
-        let all = [Vote, PreVote, Append, Transfer, Read, Propose, Renew, Left, Change, Removed];
+        use Kind::{Append, Change, Damage, Left, PreVote, Propose, Read, Record, Removed, Renew, Transfer, Vote};
+        let all = [Vote, PreVote, Append, Transfer, Read, Propose, Renew, Left, Change, Removed, Record, Damage];
         all.into_iter().find(|kind| *kind as u8 == byte)
     }
 }
@@ -322,6 +329,28 @@ pub(crate) fn renewed(body: Bytes, count: usize) -> Parsed<Option<Vec<Option<i64
     Ok(Some(renewed.into_iter().map(|seconds| (seconds != 0).then_some(seconds)).collect()))
 }
 
+/// The response to [`Kind::Record`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum PeerRecord {
+    Found(Bytes),
+    /// The member has compacted the record, or has not got it yet. `applied` is the index of its last applied entry.
+    Absent {
+        applied: u64,
+    },
+}
+
+pub(crate) fn encode_record(record: &PeerRecord) -> Vec<u8> {
+    match record {
+        PeerRecord::Found(record) => [&[1][..], &record[..]].concat(),
+        PeerRecord::Absent { applied } => [&[0][..], &applied.to_le_bytes()[..]].concat(),
+    }
+}
+
+pub(crate) fn record(body: Bytes) -> Parsed<PeerRecord> {
+    let mut body = Body::of(body);
+    Ok(if body.u8()? == 1 { PeerRecord::Found(body.rest()) } else { PeerRecord::Absent { applied: body.u64()? } })
+}
+
 pub(crate) fn encode_change(change: &Change) -> Vec<u8> {
     let mut out = Vec::new();
     match change {
@@ -459,6 +488,7 @@ mod tests {
             let _ = seconds(body.clone());
             let _ = renewed(body.clone(), body.len() / 8);
             let _ = change(body.clone());
+            let _ = record(body.clone());
             let _ = error(body);
         }
     }

@@ -3,7 +3,10 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use kelson_engine::planted_bugs::{Bug, planted};
+use kelson_engine::{
+    Revision,
+    planted_bugs::{Bug, planted},
+};
 #[cfg(feature = "sim")]
 use openraft::raft::VoteResponse;
 use openraft::{
@@ -217,6 +220,11 @@ impl PeerServer {
                 self.leads().ok_or(Error::NoLeader)?;
                 self.changes.lead(&change, from).await.map(message::encode_number)
             }
+            Kind::Record => {
+                let at = Revision::from_bytes(&body).ok_or_else(|| wrong("it has no revision".to_owned()))?;
+                self.handles.healing.supply(at).await.map(|record| message::encode_record(&record))
+            }
+            Kind::Damage => Ok(message::encode_number(self.handles.healing.damage_count())),
             Kind::Removed => {
                 self.handles.transport.removed();
                 Ok(Vec::new())

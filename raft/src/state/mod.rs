@@ -27,6 +27,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use crate::{
     codec,
+    healing::Healing,
     leases::Leases,
     log::disk::Disk,
     proposal::{batch::Origin, forwarder::Forwarder},
@@ -52,6 +53,27 @@ pub(crate) struct StateMachine {
     /// Last entry that raft counts as applied. The applier may be ahead, see [`Applier::apply_ahead`].
     reported: Option<LogId>,
     snapshot: Arc<Mutex<Option<SnapshotMeta>>>,
+    /// Repairs the values that an entry needs.
+    healing: Option<Arc<Healing>>,
+}
+
+/// Why an entry was not applied.
+#[derive(Debug, thiserror::Error)]
+enum ApplyError {
+    /// A value on which its effect can depend cannot be read. Nothing has changed.
+    #[error(transparent)]
+    Undecidable(kelson_engine::Error),
+    #[error(transparent)]
+    Failed(#[from] io::Error),
+}
+
+impl From<ApplyError> for io::Error {
+    fn from(error: ApplyError) -> io::Error {
+        match error {
+            ApplyError::Undecidable(error) => io::Error::other(error),
+            ApplyError::Failed(error) => error,
+        }
+    }
 }
 
 /// The only writer of the engine.
@@ -117,7 +139,7 @@ impl StateMachine {
         };
         let applier = Arc::new(Mutex::new(applier));
         let snapshot = Arc::new(Mutex::new(snapshot));
-        Ok(StateMachine { applier, reported: last, snapshot })
+        Ok(StateMachine { applier, reported: last, snapshot, healing: None })
     }
 
     /// Counters of the durations.
@@ -135,6 +157,26 @@ impl StateMachine {
     pub(crate) fn with_log(self, log: Arc<dyn Disk>) -> Self {
         self.applier.lock().log = Some(log);
         self
+    }
+
+    /// Lets entries wait for the repair of the values that they need.
+    pub(crate) fn with_healing(self, healing: Arc<Healing>) -> Self {
+        StateMachine { healing: Some(healing), ..self }
+    }
+
+    /// Applies an entry when this member can decide it as all others do.
+    async fn apply_when_decidable(&self, entry: &LogEntry, is_awaited: bool) -> io::Result<crate::types::Replies> {
+        let mut round = None;
+        loop {
+            let applied = self.applier.lock().apply(entry, is_awaited);
+            match (applied, &self.healing) {
+                (Err(ApplyError::Undecidable(error)), Some(healing)) => {
+                    // Boxed, so that the future of each entry stays small.
+                    round = Some(Box::pin(healing.repair_for_entry(entry.index(), &error, round)).await?);
+                }
+                (applied, _) => return Ok(applied?),
+            }
+        }
     }
 
     pub(crate) fn applier(&self) -> Weak<Mutex<Applier>> {
@@ -161,11 +203,11 @@ impl Applier {
     /// Applies a committed entry that raft does not know yet. It is skipped when raft applies it.
     pub(crate) fn apply_ahead(&mut self, entry: LogEntry) -> io::Result<crate::types::Replies> {
         self.ahead_end = entry.index() + 1;
-        abort_on_panic("applying the log", || self.apply_entry(entry, true))
+        Ok(abort_on_panic("applying the log", || self.apply_entry(&entry, true))?)
     }
 
     /// Applies an entry for raft, unless it was applied ahead.
-    fn apply(&mut self, entry: LogEntry, is_awaited: bool) -> io::Result<crate::types::Replies> {
+    fn apply(&mut self, entry: &LogEntry, is_awaited: bool) -> Result<crate::types::Replies, ApplyError> {
         if entry.index() < self.ahead_end {
             return Ok(Vec::new());
         }
@@ -173,22 +215,23 @@ impl Applier {
     }
 
     /// `is_awaited`: whether this member has proposed the entry as the leader, and waits for its result.
-    fn apply_entry(&mut self, entry: LogEntry, is_awaited: bool) -> Result<crate::types::Replies, io::Error> {
+    fn apply_entry(&mut self, entry: &LogEntry, is_awaited: bool) -> Result<crate::types::Replies, ApplyError> {
         let log_id = entry.log_id();
         if self.last.next_index() > log_id.index {
-            return Err(io::Error::other(format!("entry {} is applied already", log_id.index)));
+            return Err(io::Error::other(format!("entry {} is applied already", log_id.index)).into());
         }
         if let Some(forwarder) = &self.forwarder
             && self.last.is_none_or(|last| last.leader_id != log_id.leader_id)
         {
             forwarder.observe(log_id.leader_id);
         }
-        let replies = match entry.payload {
+        let replies = match &entry.payload {
             EntryPayload::Blank => self.write(&log_id, &[], &[], Responses::Complete)?,
-            EntryPayload::Membership(membership) => self.apply_membership(&log_id, membership)?,
+            EntryPayload::Membership(membership) => self.apply_membership(&log_id, membership.clone())?,
             EntryPayload::Normal(batch) => {
-                self.bytes += batch.encoded().len() as u64;
                 let commands = batch.take_commands().map_err(|e| corrupt(&log_id, &e))?;
+                self.engine.check_decidable(&commands).map_err(ApplyError::Undecidable)?;
+                self.bytes += batch.encoded().len() as u64;
                 self.engine.set_next_entry(self.log.as_ref().and_then(|log| log.locate(log_id.index, batch.encoded())));
                 let mut replies = self.write(&log_id, &commands, &[], self.responses(batch.origin(), is_awaited))?;
                 self.leases.observe(&commands, &replies);
@@ -265,7 +308,7 @@ impl RaftStateMachine<Types> for StateMachine {
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let log_id = entry.log_id();
-            let replies = self.applier.lock().apply(entry, responder.is_some())?;
+            let replies = self.apply_when_decidable(&entry, responder.is_some()).await?;
             self.reported = Some(log_id);
             if let Some(responder) = responder {
                 responder.send(replies);

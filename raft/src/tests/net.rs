@@ -1,5 +1,7 @@
 //! A network within the process, whose links can be cut one by one, and a cluster on it.
 
+#[cfg(feature = "rocksdb")]
+mod damaged;
 mod distant;
 mod hung;
 mod lost;

@@ -111,7 +111,8 @@ fn alarm_text(alarm: &Alarm) -> String {
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
     async fn status(&self, request: Request<StatusRequest>) -> RpcResult<StatusResponse> {
-        self.context.authenticated(&Caller::of(&request)).await?;
+        let caller = Caller::of(&request);
+        self.context.authenticated(&caller).await?;
         let status = self.context.node.status();
         let bytes = |size: u64| i64::try_from(size).unwrap_or(i64::MAX);
         let mut errors = Vec::new();
@@ -119,6 +120,12 @@ impl Maintenance for MaintenanceService {
             errors.push(rpc_errors::NO_LEADER.to_owned());
         }
         errors.extend(status.failure);
+        // Other users may have no permission for these keys.
+        if let Some(keys) = self.context.node.damaged_keys()
+            && self.context.require_admin(&caller).await.is_ok()
+        {
+            errors.push(keys);
+        }
         errors.extend(self.context.node.reader().alarms().iter().map(alarm_text));
         Ok(Response::new(StatusResponse {
             header: self.context.current_header(),

@@ -194,7 +194,7 @@ fn relocate(store: &ValueStore, sources: &mut Vec<Usage>) -> Result<Option<Error
         if let (_, Some(from)) = reader::split(database, stored)?
             && let Ok(position) = numbers.binary_search(&from.segment)
         {
-            match reader.join(&[], from) {
+            match reader.join(key, &[], from) {
                 Ok(value) => relocation.copy(key, from, value)?,
                 Err(error) => {
                     numbers.remove(position);

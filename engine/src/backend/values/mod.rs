@@ -8,12 +8,15 @@
 //!    after a crash, and not in a running read.
 //! 3. A collection never brings back a deleted record.
 //! 4. After a collection at least half of each closed segment is live, and few segments are small.
+//! 5. A repair stores only the bytes that were written, brings back no deleted record, and changes no segment.
 
 mod collector;
 mod format;
 mod packed;
 mod pointer;
 mod reader;
+mod repair;
+mod scrub;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -29,16 +32,17 @@ use bytes::Bytes;
 
 use self::collector::Collector;
 use self::reader::ValueReader;
+use self::scrub::StoreScrub;
 use self::segment::SegmentSet;
 use self::writer::ValueStore;
 use super::logged::LoggedEntry;
 use super::rocksdb::Database;
-use super::{Backend, Batch, Space, SpaceKey, Visit, VisitLazy};
+use super::{Backend, Batch, Damage, DamagedValue, Scrub, Space, SpaceKey, Visit, VisitLazy};
 use crate::{Error, backend};
 
 /// A [`Backend`] in a directory: a RocksDB database, and segments with values.
 pub struct RocksBackend {
-    store: ValueStore,
+    store: Arc<ValueStore>,
     collector: Collector,
 }
 
@@ -57,8 +61,8 @@ impl RocksBackend {
     /// # Errors
     /// As [`RocksBackend::open`].
     pub fn open_aside(path: impl AsRef<Path>) -> Result<RocksBackend, Error> {
-        let mut backend = RocksBackend::open(path)?;
-        backend.store.writer.get_mut().is_importing = true;
+        let backend = RocksBackend::open(path)?;
+        backend.store.writer.lock().is_importing = true;
         Ok(backend)
     }
 
@@ -72,12 +76,12 @@ impl RocksBackend {
     }
 
     fn of(database: Database, path: &Path) -> Result<RocksBackend, Error> {
-        Ok(RocksBackend { store: ValueStore::new(database, path)?, collector: Collector::default() })
+        Ok(RocksBackend { store: Arc::new(ValueStore::new(database, path)?), collector: Collector::default() })
     }
 
     /// Keeps new values in segments while the store has at least `bytes` bytes, in place of 16 MiB.
-    pub fn with_segments_from(mut self, bytes: u64) -> RocksBackend {
-        self.store.writer.get_mut().threshold = bytes;
+    pub fn with_segments_from(self, bytes: u64) -> RocksBackend {
+        self.store.writer.lock().threshold = bytes;
         self
     }
 
@@ -87,7 +91,7 @@ impl RocksBackend {
         &'a self,
         get: impl Fn(&'a Database) -> Result<T, Error>,
     ) -> Result<(T, ValueReader<'a>), Error> {
-        let ValueStore { database, segments, .. } = &self.store;
+        let ValueStore { database, segments, .. } = &*self.store;
         loop {
             let generation = segments.generation();
             let stored = get(database)?;
@@ -102,7 +106,7 @@ impl RocksBackend {
 fn resolve(reader: &mut ValueReader, space: Space, key: &[u8], stored: Option<Bytes>) -> Result<Option<Bytes>, Error> {
     let Some(stored) = stored else { return Ok(None) };
     match space {
-        Space::Revisions => reader.resolve(stored).map(Some),
+        Space::Revisions => reader.resolve(key, stored).map(Some),
         _ => Ok(Some(format::translate(space, key, &stored).map_or(stored, Bytes::from_static))),
     }
 }
@@ -208,6 +212,22 @@ impl Backend for RocksBackend {
 
     fn damaged(&self, what: &str) -> Error {
         self.store.database.damaged(what)
+    }
+
+    fn damage(&self) -> Damage {
+        self.store.database.damage()
+    }
+
+    fn damaged_values(&self, after: Option<&DamagedValue>, limit: usize) -> Result<Vec<DamagedValue>, Error> {
+        repair::list(&self.store, after, limit)
+    }
+
+    fn repair(&self, copies: &[(DamagedValue, Bytes)]) -> Result<usize, Error> {
+        repair::repair(&self.store, copies)
+    }
+
+    fn scrub(self: Arc<Self>) -> Option<Box<dyn Scrub>> {
+        Some(Box::new(StoreScrub::new(Arc::clone(&self.store))))
     }
 
     fn pinned(&self, read: &mut dyn FnMut(&dyn backend::View) -> Result<(), Error>) -> Result<(), Error> {

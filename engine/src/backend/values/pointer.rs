@@ -23,6 +23,11 @@ impl ValuePointer {
         ValuePointer { segment, offset, length: value.len() as u32, checksum: crc32fast::hash(value) }
     }
 
+    /// The segment and the offset.
+    pub fn location(self) -> (u64, u64) {
+        (self.segment, self.offset)
+    }
+
     /// The stored form of the record that begins with `head`. Records share the allocations of `buffer`.
     pub fn encode(self, head: &[u8], buffer: &mut BytesMut) -> Bytes {
         const ALLOCATION_BYTES: usize = 16 << 10;

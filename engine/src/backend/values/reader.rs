@@ -7,13 +7,14 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rustix::io::Errno;
 
 use super::pointer::{self, ValuePointer};
 use super::segment::{Layout, Segment, SegmentSet};
 use crate::Error;
 use crate::backend::logged::{SECTOR_BYTES, SECTOR_DATA_BYTES};
 use crate::backend::rocksdb::Database;
-use crate::backend::{Backend, LazyRecord, VisitLazy};
+use crate::backend::{Backend, LazyRecord, VisitLazy, direct};
 
 /// Values are read in sequence if at most this many bytes lie between them. Copying these costs about a system call.
 const MAX_GAP_BYTES: u64 = 4 << 10;
@@ -21,10 +22,49 @@ const MAX_GAP_BYTES: u64 = 4 << 10;
 const FIRST_READ_AHEAD: usize = 16 << 10;
 const MAX_READ_AHEAD: usize = 128 << 10;
 
+/// How a reader gets at the files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FileAccess {
+    /// Through the files that the segments keep open.
+    Shared,
+    /// Opens each file again, and so notices that it has lost its name.
+    ByName,
+    /// As [`FileAccess::ByName`], and past the page cache.
+    Direct,
+}
+
+/// Why a value was not read.
+enum ReadFailure {
+    Damage(String),
+    Other(String),
+}
+
+impl ReadFailure {
+    fn of(segment: &Segment, error: &io::Error) -> ReadFailure {
+        let path = segment.path.display();
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => ReadFailure::Damage(format!("{path} was cut")),
+            io::ErrorKind::NotFound => ReadFailure::Damage(format!("{path} is missing")),
+            // Disks report a bad sector in this way.
+            _ if Errno::from_io_error(error) == Some(Errno::IO) => ReadFailure::Damage(format!("{path}: {error}")),
+            _ => ReadFailure::Other(format!("cannot read {path}: {error}")),
+        }
+    }
+
+    /// Records the failure for the record `key`, and returns its error.
+    fn record(self, database: &Database, key: &[u8], pointer: ValuePointer) -> Error {
+        match self {
+            ReadFailure::Damage(what) => database.damaged_value(key, pointer.location(), &what),
+            ReadFailure::Other(what) => database.storage_error(what),
+        }
+    }
+}
+
 /// Reads the values of pointers that existed when it was created. Later ones may lead into its read-ahead.
 pub(super) struct ValueReader<'a> {
     database: &'a Database,
     segments: Arc<SegmentSet>,
+    access: FileAccess,
     window: Option<Window>,
     /// The record that was last joined with its value.
     record: Vec<u8>,
@@ -34,49 +74,69 @@ pub(super) struct ValueReader<'a> {
 struct Window {
     segment: Arc<Segment>,
     file: Option<Arc<File>>,
-    /// The part of the file with which `buffer` begins.
+    /// The part of the file that `buffer` has, after `padding` bytes.
     filled: Range<u64>,
     buffer: Vec<u8>,
+    padding: usize,
     read_ahead: usize,
+    /// Bytes that were read from the file since [`ValueReader::verify`] has last taken this number.
+    read_bytes: u64,
 }
 
 impl Window {
-    fn read(&mut self, extent: Range<u64>) -> io::Result<&[u8]> {
+    fn read(&mut self, extent: Range<u64>, access: FileAccess) -> io::Result<&[u8]> {
         let length = (extent.end - extent.start) as usize;
         if extent.start < self.filled.start || extent.end > self.filled.end {
-            self.fill(extent.start, length)?;
+            self.fill(extent.start, length, access)?;
         }
-        Ok(&self.buffer[(extent.start - self.filled.start) as usize..][..length])
+        Ok(&self.buffer[self.padding + (extent.start - self.filled.start) as usize..][..length])
     }
 
-    fn fill(&mut self, start: u64, length: usize) -> io::Result<()> {
+    fn fill(&mut self, start: u64, length: usize, access: FileAccess) -> io::Result<()> {
         let follows = !self.filled.is_empty() && (self.filled.start..self.filled.end + MAX_GAP_BYTES).contains(&start);
         self.read_ahead = if follows { (2 * self.read_ahead).clamp(FIRST_READ_AHEAD, MAX_READ_AHEAD) } else { 0 };
-        let wanted = length + self.read_ahead;
-        self.buffer.resize(wanted.max(self.buffer.len()), 0);
+        let alignment = if access == FileAccess::Direct { direct::ALIGNMENT } else { 1 };
+        let before = start % alignment as u64;
+        let start = start - before;
+        let length = length + before as usize;
+        let wanted = (length + self.read_ahead).next_multiple_of(alignment);
+        self.buffer.resize((wanted + alignment - 1).max(self.buffer.len()), 0);
+        self.padding = self.buffer.as_ptr().align_offset(alignment);
         self.filled = start..start;
 
         let file = match &self.file {
             Some(file) => file,
-            None => self.file.insert(self.segment.open()?),
+            None => self.file.insert(match access {
+                FileAccess::Shared => self.segment.open()?,
+                FileAccess::ByName => Arc::new(File::open(&self.segment.path)?),
+                FileAccess::Direct => Arc::new(direct::open(&self.segment.path)?),
+            }),
         };
+        let buffer = &mut self.buffer[self.padding..][..wanted];
         let mut read = 0;
         while read < length {
-            match file.read_at(&mut self.buffer[read..wanted], start + read as u64) {
+            match file.read_at(&mut buffer[read..], start + read as u64) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(more) => read += more,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // A direct read ends within a block only at the end of the file.
+                Err(_) if !read.is_multiple_of(alignment) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Err(error) => return Err(error),
             }
         }
         self.filled.end += read as u64;
+        self.read_bytes += read as u64;
         Ok(())
     }
 }
 
 impl<'a> ValueReader<'a> {
     pub fn new(database: &'a Database, segments: Arc<SegmentSet>) -> Self {
-        ValueReader { database, segments, window: None, record: Vec::new() }
+        ValueReader { database, segments, access: FileAccess::Shared, window: None, record: Vec::new() }
+    }
+
+    pub fn with_access(self, access: FileAccess) -> Self {
+        ValueReader { access, ..self }
     }
 
     pub fn into_segments(self) -> Arc<SegmentSet> {
@@ -84,13 +144,13 @@ impl<'a> ValueReader<'a> {
     }
 
     /// Returns the whole record.
-    pub fn resolve(&mut self, stored: Bytes) -> Result<Bytes, Error> {
+    pub fn resolve(&mut self, key: &[u8], stored: Bytes) -> Result<Bytes, Error> {
         if !pointer::is_tagged(&stored) {
             return Ok(stored);
         }
         let (head, pointer) = split(self.database, &stored)?;
         let Some(pointer) = pointer else { return Ok(stored.slice_ref(head)) };
-        self.join(head, pointer)?;
+        self.join(key, head, pointer)?;
         Ok(std::mem::take(&mut self.record).into())
     }
 
@@ -98,17 +158,33 @@ impl<'a> ValueReader<'a> {
     pub fn visit(&mut self, key: &[u8], stored: &[u8], visit: VisitLazy) -> Result<bool, Error> {
         let (mut head, pointer) = split(self.database, stored)?;
         let Some(pointer) = pointer else { return visit(key, &mut head) };
-        seek(&mut self.window, &self.segments, self.database, pointer)?;
-        visit(key, &mut SeparatedRecord { reader: self, head, pointer })
+        let found = seek(&mut self.window, &self.segments, pointer);
+        found.map_err(|failure| failure.record(self.database, key, pointer))?;
+        visit(key, &mut SeparatedRecord { reader: self, key, head, pointer })
     }
 
-    /// Returns `head` followed by the value.
-    pub fn join(&mut self, head: &[u8], pointer: ValuePointer) -> Result<&[u8], Error> {
-        let (window, extent) = seek(&mut self.window, &self.segments, self.database, pointer)?;
+    /// Returns `head` followed by the value of the record `key`.
+    pub fn join(&mut self, key: &[u8], head: &[u8], pointer: ValuePointer) -> Result<&[u8], Error> {
+        self.load(head, pointer).map_err(|failure| failure.record(self.database, key, pointer))?;
+        Ok(&self.record)
+    }
+
+    /// Reads a value only to verify it. Damage is recorded, and is no error. Returns the bytes that were read.
+    pub fn verify(&mut self, key: &[u8], pointer: ValuePointer) -> Result<u64, Error> {
+        match self.load(&[], pointer) {
+            Ok(()) => {}
+            Err(damage @ ReadFailure::Damage(_)) => drop(damage.record(self.database, key, pointer)),
+            Err(other) => return Err(other.record(self.database, key, pointer)),
+        }
+        Ok(self.window.as_mut().map_or(0, |window| std::mem::take(&mut window.read_bytes)))
+    }
+
+    fn load(&mut self, head: &[u8], pointer: ValuePointer) -> Result<(), ReadFailure> {
+        let (window, extent) = seek(&mut self.window, &self.segments, pointer)?;
         let layout = window.segment.layout;
-        let raw = match window.read(extent.clone()) {
+        let raw = match window.read(extent.clone(), self.access) {
             Ok(raw) => raw,
-            Err(error) => return Err(unreadable(self.database, &window.segment, &error)),
+            Err(error) => return Err(ReadFailure::of(&window.segment, &error)),
         };
 
         self.record.clear();
@@ -121,9 +197,9 @@ impl<'a> ValueReader<'a> {
 
         if crc32fast::hash(&self.record[head.len()..]) != pointer.checksum {
             let path = window.segment.path.display();
-            return Err(self.database.damaged(&format!("checksum mismatch at byte {} of {path}", extent.start)));
+            return Err(ReadFailure::Damage(format!("checksum mismatch at byte {} of {path}", extent.start)));
         }
-        Ok(&self.record)
+        Ok(())
     }
 }
 
@@ -136,29 +212,35 @@ pub(super) fn split<'s>(database: &Database, stored: &'s [u8]) -> Result<(&'s [u
 fn seek<'w>(
     window: &'w mut Option<Window>,
     segments: &SegmentSet,
-    database: &Database,
     pointer: ValuePointer,
-) -> Result<(&'w mut Window, Range<u64>), Error> {
+) -> Result<(&'w mut Window, Range<u64>), ReadFailure> {
     let left = window.take_if(|window| window.segment.number != pointer.segment);
     let window = match window {
         Some(window) => window,
         None => {
-            let missing = || database.damaged(&format!("{0:06}.vlog or {0:06}.val is missing", pointer.segment));
+            let missing = || ReadFailure::Damage(format!("{0:06}.vlog or {0:06}.val is missing", pointer.segment));
             let segment = Arc::clone(segments.by_number.get(&pointer.segment).ok_or_else(missing)?);
             let buffer = left.map(|left| left.buffer).unwrap_or_default();
-            window.insert(Window { segment, file: None, filled: 0..0, buffer, read_ahead: 0 })
+            window.insert(Window {
+                segment,
+                file: None,
+                filled: 0..0,
+                buffer,
+                padding: 0,
+                read_ahead: 0,
+                read_bytes: 0,
+            })
         }
     };
-    let extent = window.segment.extent(pointer).map_err(|error| unreadable(database, &window.segment, &error))?;
+    let extent = window.segment.extent(pointer).map_err(|error| ReadFailure::of(&window.segment, &error))?;
     Ok((window, extent))
 }
 
+/// Records a failure that concerns a whole segment, and returns its error.
 pub(super) fn unreadable(database: &Database, segment: &Segment, error: &io::Error) -> Error {
-    let path = segment.path.display();
-    match error.kind() {
-        io::ErrorKind::UnexpectedEof => database.damaged(&format!("{path} was cut")),
-        io::ErrorKind::NotFound => database.damaged(&format!("{path} is missing")),
-        _ => database.storage_error(format!("cannot read {path}: {error}")),
+    match ReadFailure::of(segment, error) {
+        ReadFailure::Damage(what) => database.damaged(&what),
+        ReadFailure::Other(what) => database.storage_error(what),
     }
 }
 
@@ -174,6 +256,7 @@ fn append_sector_data(out: &mut Vec<u8>, raw: &[u8], start: u64) {
 
 struct SeparatedRecord<'r, 'a> {
     reader: &'r mut ValueReader<'a>,
+    key: &'r [u8],
     head: &'r [u8],
     pointer: ValuePointer,
 }
@@ -188,6 +271,6 @@ impl LazyRecord for SeparatedRecord<'_, '_> {
     }
 
     fn read(&mut self) -> Result<&[u8], Error> {
-        self.reader.join(self.head, self.pointer)
+        self.reader.join(self.key, self.head, self.pointer)
     }
 }

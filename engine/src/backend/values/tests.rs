@@ -1,5 +1,7 @@
 //! The invariants of the backend, with a map as its model. `tests/damage` has the crashes.
 
+mod healing;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -233,7 +235,7 @@ fn a_pointer_with_any_wrong_bit_or_cut_short_is_an_error() {
     store.put(&[1001], true);
     let values = &store.backend.store;
     let stored = content(&values.database).pop_first().unwrap().1;
-    let read = |stored: Bytes| ValueReader::new(&values.database, values.segments.current()).resolve(stored);
+    let read = |stored: Bytes| ValueReader::new(&values.database, values.segments.current()).resolve(b"key", stored);
     assert!(read(stored.clone()).is_ok());
     for bit in 8..25 * 8 {
         let mut flipped = stored.to_vec();
@@ -274,7 +276,7 @@ fn a_read_gets_its_pointer_again_if_the_segment_is_removed_meanwhile() {
         stored
     });
     let (stored, mut reader) = got.unwrap();
-    assert_eq!(reader.resolve(stored.unwrap()).as_ref(), Ok(expected));
+    assert_eq!(reader.resolve(key, stored.unwrap()).as_ref(), Ok(expected));
 }
 
 #[test]
@@ -405,5 +407,5 @@ fn an_engine_has_the_state_of_one_in_memory_and_starts_without_reading_values() 
     assert_eq!(engine.reader().key_count(), expected.reader().key_count());
     let error = engine.state_hash().unwrap_err().to_string();
     assert!(error.contains(files[0].to_str().unwrap()) && error.contains(remedy::REPLACE), "{error}");
-    assert!(store.backend.failure().is_some());
+    assert!(store.backend.damage().value_failure.is_some());
 }

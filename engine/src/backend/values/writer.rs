@@ -105,6 +105,11 @@ impl ValueStore {
         self.database.size_bytes() + self.value_bytes.load(Relaxed)
     }
 
+    /// Whether the database has ever had a pointer to a segment.
+    pub fn has_pointers(&self) -> bool {
+        self.writer.lock().stored_value_bytes.is_some()
+    }
+
     pub fn write(&self, mut batch: Batch, entry: Option<&LoggedEntry>) -> Result<(), Error> {
         let writer = &mut *self.writer.lock();
         writer.until_measured = writer.until_measured.saturating_sub(batch.bytes());

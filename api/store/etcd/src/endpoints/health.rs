@@ -68,7 +68,9 @@ impl Check {
 
 /// Reads one key. A learner can do this, too.
 pub(crate) async fn read(context: &Context, serializable: bool) -> Result<(), String> {
-    if let Some(failure) = context.node.status().failure {
+    // Liveness probes are serializable. A restart would interrupt all keys, and repair no damaged value.
+    let failure = if serializable { context.node.liveness_failure() } else { context.node.status().failure };
+    if let Some(failure) = failure {
         return Err(failure);
     }
     let range = KeyRange { start: "health".into(), end: Default::default() };

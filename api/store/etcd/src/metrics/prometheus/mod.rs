@@ -1,5 +1,6 @@
 //! `/metrics` in Prometheus' text format, with the metric names of etcd.
 
+mod integrity;
 mod peers;
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -26,6 +27,7 @@ pub(crate) fn render(context: &Context) -> String {
     raft(&mut page, context, &stats);
     peers::render(&mut page, context.node.status().member_id, &stats.peers);
     storage(&mut page, context, &stats);
+    integrity::render(&mut page, &context.node.integrity());
     watches(&mut page, context);
     leases(&mut page, context);
     probes(&mut page, context);

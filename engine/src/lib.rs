@@ -35,6 +35,8 @@ mod read;
 mod record;
 mod recovery;
 mod revision;
+#[cfg(feature = "rocksdb")]
+pub mod salvage;
 mod snapshot;
 #[cfg(any(all(test, not(loom)), feature = "fuzz"))]
 #[path = "tests/steps.rs"]

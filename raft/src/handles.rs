@@ -12,6 +12,7 @@ use crate::{
     peer::Transport,
     proposal::{forwarder::Forwarder, queue::Queue, sole_commit::SoleCommits},
     read_index::ReadIndex,
+    repair::file_check::FileCheck,
     state::Raft,
     stats::{ApplyStats, Traffic},
     storage::defrag::Defrag,
@@ -33,6 +34,7 @@ pub(crate) struct Handles {
     pub(crate) log: LogStore,
     pub(crate) defrag: Defrag,
     pub(crate) healing: Arc<Healing>,
+    pub(crate) file_check: FileCheck,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) applies: Arc<ApplyStats>,
 }

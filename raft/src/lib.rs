@@ -12,6 +12,7 @@
 //! | `log`, `state` | the raft log, and the state machine that applies it |
 //! | `storage` | the data directory: lock, checks before a start, import, defragmentation |
 //! | `healing` | scrubbing, and the repair of damaged values with copies of other members |
+//! | `repair` | a damaged state or log is replaced without a command |
 //! | `cluster` | members and their changes, and the checks that their data belongs together |
 //! | `peer` | the protocol between members |
 //! | `runtime` | tasks, timers and the executor of a node |
@@ -33,6 +34,7 @@ mod peer;
 mod pipeline;
 mod proposal;
 mod read_index;
+mod repair;
 mod runtime;
 #[cfg(feature = "sim")]
 pub mod sim;
@@ -60,3 +62,5 @@ pub use proposal::inbox::Inbox;
 pub use stats::{DurationStats, PeerStats, SYNC_BUCKETS_US, Stats, SyncStats};
 pub use status::{Member, Status};
 pub use storage::data_import::DataImport;
+#[cfg(feature = "rocksdb")]
+pub use storage::salvage::salvage;

@@ -35,6 +35,7 @@ use crate::{
         queue::{Queue, Reply},
     },
     read_index,
+    repair::refused,
     runtime::task::{self, Executor},
     start,
     stats::StatesSent,
@@ -107,7 +108,8 @@ impl Drop for Driver {
 
 impl Node {
     /// Opens or creates a node. Returns when it leads or follows and has applied all entries that it knows to be
-    /// committed, so that all acknowledged writes can be read.
+    /// committed, so that all acknowledged writes can be read. A member with damaged data first asks the others for a
+    /// state, for up to 30 s.
     ///
     /// # Errors
     /// [`Error::InUse`], [`Error::Directory`] and [`Error::Mismatch`] for an unusable data directory,
@@ -116,7 +118,15 @@ impl Node {
         config.validate()?;
         // An invalid setting is refused before any file is opened.
         ScrubSettings::from_environment()?;
-        start::on_own_thread(config, NodeStorage::open).await.map(|inner| Node { inner: Arc::new(inner) })
+        refused::fetch_if_marked(&config).await;
+        let inner = match start::on_own_thread(config.clone(), NodeStorage::open).await {
+            Ok(inner) => inner,
+            Err(refusal) => {
+                refused::repair(&config, refusal).await?;
+                start::on_own_thread(config, NodeStorage::open).await?
+            }
+        };
+        Ok(Node { inner: Arc::new(inner) })
     }
 
     #[cfg(test)]

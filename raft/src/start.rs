@@ -33,7 +33,7 @@ use crate::{
     },
     log::{self, LogStore, retention::LogRetention, writer::LogThread},
     node::Inner,
-    peer::{Dial, MAX_HANDSHAKES, PeerServer, Receiving, Timing, Transport, network::Network, prober},
+    peer::{Dial, MAX_HANDSHAKES, PeerServer, Receiving, StateSource, Timing, Transport, network::Network, prober},
     proposal::{
         batch_delay::BatchDelay,
         forwarder::Forwarder,
@@ -42,6 +42,7 @@ use crate::{
         sole_commit::SoleCommits,
     },
     read_index::{self, ReadIndex},
+    repair::{file_check::FileCheck, running::StateRepair},
     runtime::task::{Executor, JoinHandle, blocking, run_to_end},
     state::{
         FlushThresholds, Raft, StateMachine,
@@ -156,8 +157,9 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
     if parts.dir.is_some() {
         tasks.push(executor.spawn(parts.monitor()));
         tasks.push(executor.spawn(compaction::collect_values(maintenance.compaction.clone(), handles.defrag.clone())));
-        tasks
-            .extend(scrub_settings.map(|scrub| executor.spawn(healing::scrubber::run(handles.healing.clone(), scrub))));
+        tasks.extend(scrub_settings.map(|scrub| {
+            executor.spawn(healing::scrubber::run(handles.healing.clone(), handles.file_check.clone(), scrub))
+        }));
     }
     // A simulated state has no damage, and further timers would change the recorded runs.
     if !cfg!(feature = "sim") {
@@ -182,12 +184,23 @@ pub(crate) async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inn
         changes: changes(),
         staging: parts.staging.clone(),
         receiving: Receiving::default(),
+        state_source: StateSource {
+            backend: parts.backend.clone(),
+            rate: config.state_rate,
+            retention: maintenance.retention.clone(),
+        },
         fail,
         handshakes: Semaphore::new(MAX_HANDSHAKES),
         stopping: stopping.clone(),
         closing: if leader_transfer::IS_PREPARED { closing } else { stopping.clone() },
     });
+    let repair = StateRepair::new(&config, &peer_server).filter(|_| parts.dir.is_some());
+    if let Some(repair) = &repair {
+        tasks.push(executor.spawn(repair.clone().record_peers()));
+        tasks.push(executor.spawn(repair.clone().run()));
+    }
     let background = BackgroundTasks {
+        repair,
         handles: handles.clone(),
         proposer,
         tasks,
@@ -265,12 +278,22 @@ async fn start_raft(
     if forwarder.lead().is_none_or(|lead| leases.prepare_term(lead.term).is_err()) {
         leases.start();
     }
+    let sole_commits = SoleCommits::new(raft.clone(), log.clone(), transport.clone(), applier);
+    let file_check = FileCheck {
+        raft: raft.clone(),
+        log: log.clone(),
+        state: reader.clone(),
+        sole_commits: sole_commits.clone(),
+        healing: healing.clone(),
+        flush: flush.clone(),
+    };
     Ok(Handles {
         read_index: Arc::new(ReadIndex::new(config.max_inflight)),
         renewals: Arc::new(Renewals::new(config.max_inflight)),
         leader_transfer: Arc::new(LeaderTransfer::new(raft.clone(), transport.clone(), config.election)),
         defrag: Defrag::new(reader.clone(), log.clone()),
-        sole_commits: SoleCommits::new(raft.clone(), log.clone(), transport.clone(), applier),
+        sole_commits,
+        file_check,
         raft,
         transport,
         forwarder,
@@ -525,6 +548,7 @@ async fn flush_when_wanted(handles: Handles, wanted: Arc<Notify>, limits: Retent
 
 /// Tasks that run until the node stops.
 pub(crate) struct BackgroundTasks {
+    repair: Option<StateRepair>,
     handles: Handles,
     proposer: JoinHandle<()>,
     tasks: Vec<JoinHandle<()>>,
@@ -563,7 +587,10 @@ impl BackgroundTasks {
             failure = failure_of(&self.handles.raft) => Some(failure),
             Some(failure) = self.failing.recv() => Some(failure),
         };
-        if let Some(failure) = failed {
+        if let Some(mut failure) = failed {
+            if let Some(repair) = &self.repair {
+                failure = repair.explain(failure).await;
+            }
             match failure {
                 Error::Replaced => tracing::info!("the node starts again: {failure}"),
                 _ => tracing::error!("the node has stopped: {failure}"),

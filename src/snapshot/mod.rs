@@ -11,7 +11,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::Subcommand;
-use kelson_snapshot::{save, status};
+use kelson_snapshot::{salvage, save, status};
 use tokio::task::spawn_blocking;
 
 use crate::output::OutputFormat;
@@ -44,6 +44,18 @@ pub enum Snapshot {
     },
     /// Make a data directory from a snapshot, of this store or of an etcd, or from a continuous backup.
     Restore(RestoreOptions),
+    /// Write all that can be read of a stopped, damaged member into a snapshot, and list what is lost.
+    Salvage {
+        /// Where to write the snapshot. Its folder needs room for three copies of the keys and values.
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// The data directory of the member. None of its files is changed.
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+        /// The directory of the member's log, if it ran with this flag.
+        #[arg(long, value_name = "DIR")]
+        wal_dir: Option<PathBuf>,
+    },
     /// Keep a continuous backup of any etcd v3 endpoint in a folder or in S3.
     Record(continuous::RecordOptions),
     /// List the revisions and times that a continuous backup covers.
@@ -69,6 +81,9 @@ pub async fn run(command: Snapshot) -> Result<()> {
             Ok(())
         }
         Snapshot::Restore(options) => restore::run(options).await,
+        Snapshot::Salvage { file, data_dir, wal_dir } => {
+            spawn_blocking(move || salvage::run(&data_dir, wal_dir.as_deref(), &file)).await?
+        }
         Snapshot::Record(options) => continuous::record(options).await,
         Snapshot::List(options) => continuous::list(options).await,
         Snapshot::Extract(options) => continuous::extract(options).await,

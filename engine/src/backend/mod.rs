@@ -34,6 +34,8 @@ pub use self::damage::{Damage, DamagedValue, Scrub};
 use self::logged::LoggedEntry;
 #[cfg(feature = "rocksdb")]
 pub use self::values::RocksBackend;
+#[cfg(feature = "rocksdb")]
+pub(crate) use self::values::tables::Tables;
 use crate::Error;
 pub use memory::MemoryBackend;
 #[cfg(feature = "rocksdb")]

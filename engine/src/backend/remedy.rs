@@ -8,7 +8,8 @@ pub const SEPARATOR: &str = "; to recover, ";
 pub const REPLACE: &str = "replace this member (etcdctl member remove, etcdctl member add, and a start with an empty \
                            data directory and --initial-cluster-state=existing; if the others have no majority, \
                            start one of them with --force-new-cluster in place of the removal) or, if it has no \
-                           others, move its data aside and restore a backup (kelson snapshot restore)";
+                           others, move its data aside and restore a backup (kelson snapshot restore). kelson \
+                           snapshot salvage writes a snapshot with all that can still be read";
 
 const FREE_SPACE: &str = "free disk space or enlarge the disk, then repeat the operation or start again";
 const ALLOW_WRITES: &str = "let this user write to the directory and its file system, then start again";
@@ -31,6 +32,16 @@ const KNOWN: &[(&str, &str)] = &[
 pub fn find(text: &str) -> Option<&'static str> {
     let text = text.to_lowercase();
     KNOWN.iter().find(|(part, _)| text.contains(part)).map(|(_, remedy)| *remedy)
+}
+
+/// Whether `text` describes data that is damaged or lost.
+pub fn is_damage(text: &str) -> bool {
+    find(text) == Some(REPLACE)
+}
+
+/// The text of a failure without its remedy.
+pub fn cause(text: &str) -> &str {
+    text.split_once(SEPARATOR).map_or(text, |(cause, _)| cause)
 }
 
 /// Appends the remedy to the text of a failure, unless the text has one.

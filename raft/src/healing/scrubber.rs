@@ -8,7 +8,7 @@ use std::{
 use tokio::time::sleep;
 
 use super::Healing;
-use crate::{Error, runtime::task::blocking};
+use crate::{Error, repair::file_check::FileCheck, runtime::task::blocking};
 
 /// Variables and no flags, so that they reach the store within each command.
 const RATE_VARIABLE: &str = "KELSON_STORE_SCRUB_RATE";
@@ -59,10 +59,11 @@ impl ScrubSettings {
 }
 
 /// Runs until the node stops.
-pub(crate) async fn run(healing: Arc<Healing>, settings: ScrubSettings) {
+pub(crate) async fn run(healing: Arc<Healing>, log: FileCheck, settings: ScrubSettings) {
     sleep(settings.pause.min(FIRST_PAUSE)).await;
     loop {
         match pass(&healing, settings.rate).await {
+            Ok(()) if !log.run(settings.rate).await => {}
             Ok(()) => {
                 let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
                 healing.scrubbed_at.store(now.as_secs(), Relaxed);

@@ -100,6 +100,17 @@ pub(crate) trait Disk: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Reads all synced changes again, and describes the first damage. `pace` gets the bytes of each read and may wait;
+    /// `false` cancels the check.
+    fn verify(&self, _pace: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<String>> {
+        Ok(None)
+    }
+
+    /// Continues in a new file with the small records, and removes the files without entries. Copies no entry.
+    fn begin_file(&self) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Cancels a running [`Disk::compact`] and all later ones.
     fn interrupt(&self) {}
 

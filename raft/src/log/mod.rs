@@ -211,7 +211,17 @@ pub(crate) fn identity(disk: &dyn Disk) -> io::Result<Option<Identity>> {
 
 /// First index that is not purged.
 pub(crate) fn purged_end(disk: &dyn Disk) -> io::Result<u64> {
-    Ok(read_meta(disk, Meta::Purged, codec::decode_log_id)?.map_or(0, |purged| purged.index + 1))
+    Ok(purged(disk)?.map_or(0, |purged| purged.index + 1))
+}
+
+/// ID of the last purged entry.
+pub(crate) fn purged(disk: &dyn Disk) -> io::Result<Option<LogId>> {
+    read_meta(disk, Meta::Purged, codec::decode_log_id)
+}
+
+/// ID of the newest entry that the log knows to be committed.
+pub(crate) fn committed(disk: &dyn Disk) -> io::Result<Option<LogId>> {
+    read_meta(disk, Meta::Committed, codec::decode_log_id)
 }
 
 /// ID of the newest entry, or of the last purged one if there is none.
@@ -235,8 +245,7 @@ pub(crate) fn id_at(disk: &dyn Disk, index: u64) -> io::Result<Option<LogId>> {
 pub(crate) fn verify(disk: &dyn Disk) -> io::Result<Option<LogId>> {
     read_meta(disk, Meta::Vote, codec::decode_vote)?;
     let last = last_id(disk)?;
-    let committed = read_meta(disk, Meta::Committed, codec::decode_log_id)?;
-    if committed.map(|id| id.index) > last.map(|id| id.index) {
+    if committed(disk)?.map(|id| id.index) > last.map(|id| id.index) {
         return Err(corrupt(disk, "it ends before what was committed"));
     }
     Ok(last)

@@ -27,7 +27,7 @@ use super::{
     handshake::{self, Handshake},
     message,
     message::Kind,
-    state::{self, Receiving},
+    state::{self, Receiving, StateSource},
     stream::{Connection, Purpose},
 };
 use crate::{
@@ -51,6 +51,7 @@ pub(crate) struct PeerServer {
     pub(crate) changes: Reconfigurator,
     pub(crate) staging: Arc<dyn Staging>,
     pub(crate) receiving: Receiving,
+    pub(crate) state_source: StateSource,
     /// Stops the node with this error.
     pub(crate) fail: mpsc::Sender<Error>,
     pub(crate) handshakes: Semaphore,
@@ -100,6 +101,7 @@ impl PeerServer {
                 let taking = peer.receive_snapshot();
                 self.state(frames).await.inspect(|()| taking.done())
             }
+            Purpose::Fetch => self.state_source.serve(&self.handles, frames, handshake.from).await,
             Purpose::Ask => self.describe_cluster(frames).await,
         };
         served.inspect_err(|_| peer.receive_failed())

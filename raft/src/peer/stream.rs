@@ -32,11 +32,14 @@ pub(crate) enum Purpose {
     State = 3,
     /// A query for the members, by a caller that does not know the cluster ID.
     Ask = 4,
+    /// The state of the called member, for a caller with damaged data.
+    Fetch = 5,
 }
 
 impl Purpose {
     pub(crate) fn of(byte: u8) -> Option<Purpose> {
-        [Purpose::Calls, Purpose::Appends, Purpose::State, Purpose::Ask].into_iter().find(|p| *p as u8 == byte)
+        let all = [Purpose::Calls, Purpose::Appends, Purpose::State, Purpose::Ask, Purpose::Fetch];
+        all.into_iter().find(|purpose| *purpose as u8 == byte)
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct DataDir {
     /// Directory of the log during a restore, if it is outside of the data directory.
     log_dir: Option<PathBuf>,
     /// Holds the lock. The operating system releases it even when the process is killed.
-    _lock: File,
+    _lock: Option<File>,
 }
 
 /// File that exists during a restore. It has the path of the log, if that is elsewhere.
@@ -34,6 +34,13 @@ pub(crate) const INCOMING: &str = "incoming";
 #[cfg(feature = "rocksdb")]
 const RECEIVED: &str = "received";
 const STATE: &str = "state";
+/// File with the other members, for repairs, and its name while it is written.
+pub(crate) const PEERS: &str = "peers";
+pub(crate) const PEERS_PART: &str = "peers.part";
+/// File that exists from when damage of the state was found until another state has replaced it.
+const DAMAGED: &str = "damaged";
+/// Files that describe log and state, and mean nothing without them.
+const DESCRIPTIONS: [&str; 4] = [LOG_END, PEERS, PEERS_PART, DAMAGED];
 
 impl DataDir {
     /// Creates the directory if necessary and locks it.
@@ -47,12 +54,27 @@ impl DataDir {
         Ok(dir)
     }
 
+    /// Locks an existing directory without creating a file. Members cannot start in it meanwhile, if it has a lock.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn open_read_only(path: &Path) -> Result<Self, Error> {
+        fs::read_dir(path).map_err(|e| unusable(path, "cannot read it", &e))?;
+        let lock = match File::open(path.join(LOCK)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => None,
+            lock => Some(lock.map_err(|e| unusable(path, "cannot lock it", &e))?),
+        };
+        match lock.as_ref().map_or(Ok(()), File::try_lock_shared) {
+            Ok(()) => Ok(DataDir { path: path.to_owned(), log_dir: None, _lock: lock }),
+            Err(TryLockError::WouldBlock) => Err(Error::InUse(path.to_owned())),
+            Err(TryLockError::Error(e)) => Err(unusable(path, "cannot lock it", &e)),
+        }
+    }
+
     /// Locks the directory for a restore and marks it as unfinished, on stable storage. Removes what an earlier
     /// unfinished restore has left, also in `log_dir`. An entry with the name `beside` is ignored.
     pub(crate) fn begin_import(path: &Path, log_dir: Option<&Path>, beside: Option<&str>) -> Result<Self, Error> {
         // Checked before anything is written: the directory may belong to another store.
         let foreign = |name: &std::ffi::OsStr| {
-            name != LOCK && name != LOG_END && name != "lost+found" && beside.is_none_or(|beside| name != beside)
+            !DESCRIPTIONS.into_iter().chain([LOCK, "lost+found"]).chain(beside).any(|known| name == known)
         };
         let unfinished = path.join(UNFINISHED).exists();
         let is_free = match fs::read_dir(path) {
@@ -106,7 +128,9 @@ impl DataDir {
         for name in [LOG, STATE] {
             if_present(fs::remove_dir_all(self.path.join(name)))?;
         }
-        if_present(fs::remove_file(self.path.join(LOG_END)))?;
+        for name in DESCRIPTIONS {
+            if_present(fs::remove_file(self.path.join(name)))?;
+        }
         self.log_dir.as_deref().map_or(Ok(()), remove_log)
     }
 
@@ -120,7 +144,7 @@ impl DataDir {
         let lock = OpenOptions::new().create(true).truncate(false).write(true).open(file);
         let lock = lock.map_err(|e| unusable(path, "cannot write to it", &e))?;
         match lock.try_lock() {
-            Ok(()) => Ok(DataDir { path: path.to_owned(), log_dir: None, _lock: lock }),
+            Ok(()) => Ok(DataDir { path: path.to_owned(), log_dir: None, _lock: Some(lock) }),
             Err(TryLockError::WouldBlock) => Err(Error::InUse(path.to_owned())),
             Err(TryLockError::Error(e)) => Err(unusable(path, "cannot lock it", &e)),
         }
@@ -149,7 +173,8 @@ impl DataDir {
         let adopted = match (incoming.exists(), received) {
             (false, _) => Ok(()),
             (true, false) => fs::remove_dir_all(&incoming),
-            (true, true) => if_present(fs::remove_dir_all(self.state()))
+            (true, true) => remove_file(&self.path, DAMAGED)
+                .and_then(|()| if_present(fs::remove_dir_all(self.state())))
                 .and_then(|()| fs::rename(&incoming, self.state()))
                 .and_then(|()| self.sync()),
         };
@@ -232,8 +257,33 @@ pub(crate) fn sync(path: &Path) -> io::Result<()> {
 }
 
 /// Accepts the removal of something that does not exist.
-fn if_present(removed: io::Result<()>) -> io::Result<()> {
+pub(crate) fn if_present(removed: io::Result<()>) -> io::Result<()> {
     removed.or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
+
+/// Removes a file of the directory on stable storage. Writes nothing if it does not exist.
+fn remove_file(path: &Path, name: &str) -> io::Result<()> {
+    if !path.join(name).exists() {
+        return Ok(());
+    }
+    fs::remove_file(path.join(name))?;
+    File::open(path)?.sync_all()
+}
+
+/// Records that the member has no others that could repair it.
+pub(crate) fn forget_peers(path: &Path) -> io::Result<()> {
+    remove_file(path, PEERS)?;
+    remove_file(path, DAMAGED)
+}
+
+/// Records on stable storage that the state is damaged.
+pub(crate) fn mark_damaged(path: &Path) -> io::Result<()> {
+    File::create(path.join(DAMAGED))?.sync_all()?;
+    File::open(path)?.sync_all()
+}
+
+pub(crate) fn is_marked_damaged(path: &Path) -> bool {
+    path.join(DAMAGED).exists()
 }
 
 /// Removes the snapshot in [`INCOMING`]. Its mark goes first: a start would take a marked rest for a whole state.

@@ -14,7 +14,11 @@ use crate::{
         segment::{InspectedLog, LogEnd, Loss, SegmentDisk},
     },
     peer::DirStaging,
-    storage::{dir::DataDir, segments::SegmentThreshold, start_checks::StoredData},
+    storage::{
+        dir::{DataDir, forget_peers},
+        segments::SegmentThreshold,
+        start_checks::StoredData,
+    },
 };
 
 impl NodeStorage {
@@ -101,6 +105,10 @@ fn open_for_writing(
     checked: Option<Engine>,
 ) -> Result<NodeStorage, Error> {
     let threshold = SegmentThreshold::from_environment()?;
+    if config.force_new_cluster {
+        // The former members must not replace the data of the new cluster.
+        forget_peers(dir.path()).map_err(|error| Error::Storage(format!("{}: {error}", dir.path().display())))?;
+    }
     let disk = match log {
         Some(log) => log.repair(Some(dir.log_end())),
         None => SegmentDisk::create(&log_path(&dir, config), Some(dir.log_end())),

@@ -7,6 +7,8 @@ pub(crate) mod dir;
 #[cfg(feature = "rocksdb")]
 mod files;
 #[cfg(feature = "rocksdb")]
+pub(crate) mod salvage;
+#[cfg(feature = "rocksdb")]
 pub(crate) mod segments;
 pub(crate) mod start_checks;
 

@@ -21,7 +21,11 @@ mod poll;
 mod power;
 mod renewals;
 #[cfg(feature = "rocksdb")]
+mod repairs;
+#[cfg(feature = "rocksdb")]
 mod rocks;
+#[cfg(feature = "rocksdb")]
+mod salvage;
 mod sole_commits;
 mod status;
 mod suite;

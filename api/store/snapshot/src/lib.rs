@@ -5,6 +5,7 @@
 //! | `connection`, [`save`] | a snapshot from a running store |
 //! | [`file`](mod@file), [`status`] | its checksum, and what it holds |
 //! | [`restore`] | a data directory from a snapshot |
+//! | [`salvage`] | a snapshot from a damaged data directory |
 //! | [`migrate`], `spool` | a data directory from an etcd |
 //!
 //! This crate is internal: its items can change in any release.
@@ -13,6 +14,7 @@ mod connection;
 pub mod file;
 pub mod migrate;
 pub mod restore;
+pub mod salvage;
 pub mod save;
 mod spool;
 pub mod status;

@@ -18,6 +18,7 @@ mod reader;
 mod repair;
 mod scrub;
 mod segment;
+pub(super) mod tables;
 #[cfg(test)]
 mod tests;
 mod writer;

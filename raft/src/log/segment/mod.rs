@@ -8,6 +8,8 @@
 //! The state keeps values in these files by hard links. A file with such a link is never reused, and is loaded
 //! into the page cache ([`read_back`]).
 
+#[cfg(feature = "rocksdb")]
+mod damaged;
 mod direct;
 mod end_mark;
 mod frame;
@@ -17,6 +19,7 @@ mod recovery;
 mod spare;
 #[cfg(test)]
 mod tests;
+mod verify;
 
 use std::{
     collections::VecDeque,
@@ -40,7 +43,10 @@ use frame::{DATA, Frame, SECTOR};
 use read_back::ReadBack;
 use record::{Index, METAS, PUT_HEAD, RecordLocation};
 use spare::{Preallocation, SPARE};
+use verify::WritePosition;
 
+#[cfg(feature = "rocksdb")]
+pub(crate) use damaged::{LogRemains, has_frames, replace_log};
 pub(crate) use end_mark::LogEnd;
 #[cfg(feature = "rocksdb")]
 pub(crate) use end_mark::Loss;
@@ -119,6 +125,12 @@ struct Writer {
     read_back: ReadBack,
     /// Set after a failed write. The content of the disk is unknown then.
     failed: bool,
+}
+
+impl Writer {
+    fn position(&self) -> WritePosition {
+        WritePosition { file: self.number, used: self.end, next_frame: self.next }
+    }
 }
 
 impl SegmentDisk {
@@ -257,6 +269,17 @@ impl SegmentDisk {
             writer.preparation.iter_mut().for_each(Preallocation::hurry);
         }
         Ok(())
+    }
+
+    /// Writes one frame to a new, small file, and leaves no file for reuse.
+    fn store_in_new_file(&self, writer: &mut Writer, changes: &[LogChange]) -> io::Result<()> {
+        let bytes = changes.iter().map(weight).sum::<usize>().div_ceil(DATA) * SECTOR;
+        self.check_space(bytes as u64).map_err(|e| self.failed(writer.number + 1, &e))?;
+        self.store(writer, changes, true)?;
+        match fs::remove_file(self.dir.join(SPARE)) {
+            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(self.failed(writer.number, &e)),
+            _ => Ok(()),
+        }
     }
 
     /// Switches to the next file.
@@ -446,22 +469,27 @@ impl Disk for SegmentDisk {
     }
 
     fn compact(&self) -> io::Result<()> {
+        // In a new frame a damaged entry would get a valid checksum, and no check would find it.
+        let is_intact = self.verify(&mut |_| true)?.is_none();
         let writer = &mut *self.writer.lock();
         let bounds = self.shared.read().index.bounds();
         let mut kept = Vec::new();
-        if let Some((first, last)) = bounds {
+        if let Some((first, last)) = bounds.filter(|_| is_intact) {
             let entries = self.read(first..last + 1, REWRITTEN)?;
             if entries.len() as u64 == last - first + 1 {
                 kept.extend(entries.into_iter().map(|(index, record)| LogChange::Put { index, record: record.into() }));
             }
         }
-        let bytes = kept.iter().map(weight).sum::<usize>().div_ceil(DATA) * SECTOR;
-        self.check_space(bytes as u64).map_err(|e| self.failed(writer.number + 1, &e))?;
-        self.store(writer, &kept, true)?;
-        match fs::remove_file(self.dir.join(SPARE)) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(self.failed(writer.number, &e)),
-            _ => Ok(()),
-        }
+        self.store_in_new_file(writer, &kept)
+    }
+
+    fn verify(&self, pace: &mut dyn FnMut(usize) -> bool) -> io::Result<Option<String>> {
+        let position = self.writer.lock().position();
+        self.check_frames(position, pace)
+    }
+
+    fn begin_file(&self) -> io::Result<()> {
+        self.store_in_new_file(&mut self.writer.lock(), &[])
     }
 
     fn record_end(&self) {

@@ -69,7 +69,7 @@ pub fn remove_log(dir: &Path) -> io::Result<()> {
     numbers.into_iter().try_for_each(|number| fs::remove_file(dir.join(spare::file_name(number))))
 }
 
-fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
+pub(super) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
     let mut found = Vec::new();
     for file in fs::read_dir(dir)? {
         found.extend(file?.file_name().to_str().and_then(spare::number_of));

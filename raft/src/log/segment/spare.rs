@@ -39,7 +39,7 @@ pub(super) fn number_of(name: &str) -> Option<u64> {
 
 /// Name of a purged file that waits for reuse.
 pub(super) const SPARE: &str = "spare";
-const UNFINISHED: &str = "unfinished";
+pub(super) const UNFINISHED: &str = "unfinished";
 
 /// Syncs the directory, which makes created and removed files durable.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {

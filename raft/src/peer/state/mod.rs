@@ -10,6 +10,7 @@
 //! pieces, first after the header and then after each piece, and finally that it has accepted the snapshot. A receiver
 //! that is about to restart with the snapshot closes the stream instead.
 
+mod fetch;
 mod piece;
 mod receiver;
 mod sender;
@@ -20,6 +21,7 @@ mod tests;
 
 use std::time::Duration;
 
+pub(crate) use fetch::{Offer, Offered, StateSource};
 pub(crate) use receiver::{Receiving, receive};
 pub(crate) use sender::{open, send};
 
@@ -34,3 +36,5 @@ const TAKEN: u8 = 4;
 const REFUSED: u8 = 5;
 const READY: u8 = 6;
 const STORED: u8 = 7;
+const OFFER: u8 = 8;
+const WANTED: u8 = 9;

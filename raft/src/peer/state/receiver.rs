@@ -12,7 +12,7 @@ use tokio::{
     time::{interval, timeout},
 };
 
-use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, piece::decode};
+use super::{BEGIN, END, PATIENCE, PIECE, READY, REFUSED, STORED, TAKEN, WANTED, piece::decode};
 use crate::{
     Error,
     peer::{
@@ -145,6 +145,36 @@ where
         }
         Err(error) => refuse(&mut frames, error).await,
     }
+}
+
+/// Asks for the state that was offered on this stream, and stores it for the next start even if it is older than the
+/// present one. A snapshot that the leader is sending has precedence.
+pub(super) async fn receive_wanted<S>(
+    mut frames: Frames<S>,
+    staging: Arc<dyn Staging>,
+    receiving: &Receiving,
+) -> io::Result<()>
+where
+    S: AsyncRead + AsyncWrite + Unpin,
+{
+    let mut left = receiving.left.try_lock().map_err(|_| io::Error::other("the leader is sending its own"))?;
+    if matches!(*left, Handover::Kept) {
+        return Ok(());
+    }
+    *left = Handover::Nothing;
+
+    frame::write(frames.stream(), Frame::new(WANTED)).await?;
+    let Some((BEGIN, head)) = timeout(PATIENCE, frames.next()).await?? else {
+        return Err(broken("a state without a beginning"));
+    };
+    let incoming = Incoming { staging, backend: None, needed: Box::new(|| true), pieces: 0, whole: false, kept: false };
+    if let Taken::Part(_, why) = take(&mut frames, Partial { head, incoming, crc: 0 }, std::future::pending()).await? {
+        return Err(why);
+    }
+    *left = Handover::Kept;
+    // The state is complete without this response.
+    let _ = frame::write(frames.stream(), Frame::new(TAKEN)).await;
+    Ok(())
 }
 
 async fn refuse<S: AsyncRead + AsyncWrite + Unpin>(frames: &mut Frames<S>, error: io::Error) -> io::Result<bool> {

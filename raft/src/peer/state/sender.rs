@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Most pieces that are read but not sent.
-const READ_AHEAD: usize = 4;
+pub(super) const READ_AHEAD: usize = 4;
 /// Time for a member to restart with a complete snapshot.
 const RESTART: Duration = Duration::from_secs(300);
 /// Pause between two streams for the same snapshot.

@@ -5,5 +5,5 @@ mod save;
 mod stream;
 
 pub use restore::{Restored, restore};
-pub use save::snapshot;
+pub use save::{snapshot, snapshot_of};
 pub(crate) use stream::{SnapshotSender, Stream};

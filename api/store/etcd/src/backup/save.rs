@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use kelson_bolt::schema::{self, At, KeyValue, Parts, Saver};
 use kelson_bolt::{Error as BoltError, Writer};
 use kelson_engine::auth::{Role, User};
-use kelson_engine::{AlarmKind, Error as EngineError, Export, LeaseTime, Write};
+use kelson_engine::{AlarmKind, Error as EngineError, Export, LeaseTime, Reader, Write};
 use kelson_raft::{Member, Node};
 use rustix::fs::fstatvfs;
 use serde_json::json;
@@ -37,6 +37,15 @@ pub(crate) enum SaveError {
 /// Writes the content of `node` to a file in `folder` and returns it with its size. `is_wanted` is called repeatedly;
 /// `false` cancels the snapshot.
 pub(crate) fn save(node: &Node, folder: &Path, is_wanted: &dyn Fn() -> bool) -> Result<(File, u64), SaveError> {
+    save_state(node.reader(), &node.members(), folder, is_wanted)
+}
+
+fn save_state(
+    state: &Reader,
+    members: &[Member],
+    folder: &Path,
+    is_wanted: &dyn Fn() -> bool,
+) -> Result<(File, u64), SaveError> {
     let failed = |source| SaveError::Folder { folder: folder.to_owned(), source };
     let file = tempfile::tempfile_in(folder).map_err(failed)?;
     let look = file.try_clone().map_err(failed)?;
@@ -51,9 +60,8 @@ pub(crate) fn save(node: &Node, folder: &Path, is_wanted: &dyn Fn() -> bool) -> 
     };
     check()?;
     let writer = Writer::new(file, folder.join("snapshot"))?;
-    let members = node.members();
-    node.reader().export(|export| {
-        let mut saver = Saver::new(writer, parts(export, &members)?)?;
+    state.export(|export| {
+        let mut saver = Saver::new(writer, parts(export, members)?)?;
         let mut looked = 0;
         export.writes::<SaveError>(|write| {
             if saver.size() - looked > CHECK_INTERVAL_BYTES {
@@ -76,6 +84,14 @@ pub(crate) fn save(node: &Node, folder: &Path, is_wanted: &dyn Fn() -> bool) -> 
 /// If it is cancelled, does not fit on the disk, or the store cannot be read.
 pub fn snapshot(node: &Node, folder: &Path, is_wanted: &dyn Fn() -> bool) -> std::io::Result<File> {
     save(node, folder, is_wanted).map(|(file, _)| file).map_err(|error| std::io::Error::other(error.to_string()))
+}
+
+/// Like [`snapshot`], for a state without a member.
+///
+/// # Errors
+/// If it does not fit on the disk, or the state cannot be read.
+pub fn snapshot_of(state: &Reader, folder: &Path) -> std::io::Result<File> {
+    save_state(state, &[], folder, &|| true).map(|(file, _)| file).map_err(std::io::Error::other)
 }
 
 fn at(write: &Write) -> At {

@@ -1,0 +1,145 @@
+//! Replaces the damaged state of a running member. It goes on voting and writing its log while the new state arrives,
+//! so the quorum does not depend on the transfer.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use kelson_engine::backend::remedy;
+use openraft::async_runtime::WatchReceiver;
+
+use super::{
+    peer_list::PeerList,
+    sources::{Requirement, Sources},
+};
+use crate::{
+    Config, Data, Error,
+    cluster::{history, sole_member},
+    codec::Identity,
+    healing::{Repair, count_repair},
+    log,
+    peer::{Dial, PeerServer},
+    runtime::task::{blocking, next_round},
+    storage::dir,
+    types::NO_MEMBER,
+};
+
+/// Interval at which the state is asked for damage.
+const CHECK_INTERVAL: Duration = Duration::from_millis(400);
+/// Pauses between two attempts to fetch a state: the first one, which doubles, and the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(500);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Interval at which the file `peers` is compared with the membership, also if that has not changed.
+const LIST_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The repair of a member with a data directory that can call others.
+#[derive(Clone)]
+pub(crate) struct StateRepair {
+    server: Arc<PeerServer>,
+    dial: Arc<dyn Dial>,
+    path: PathBuf,
+    incarnation: u64,
+}
+
+impl StateRepair {
+    pub(crate) fn new(config: &Config, server: &Arc<PeerServer>) -> Option<StateRepair> {
+        let Data::Dir(path) = &config.data else { return None };
+        let dial = config.dial.clone()?;
+        Some(StateRepair { server: server.clone(), dial, path: path.clone(), incarnation: config.life })
+    }
+
+    /// A task that keeps the file `peers` current.
+    pub(crate) async fn record_peers(self) {
+        let mut metrics = self.server.handles.raft.server_metrics();
+        loop {
+            // The copy marks the metrics as seen.
+            drop(metrics.borrow_and_update());
+            let list = self.peer_list();
+            let path = self.path.clone();
+            if let Err(error) = blocking(move || list.store(&path)).await.flatten() {
+                tracing::warn!("{}", remedy::append(format!("{}: {error}", self.path.join(dir::PEERS).display())));
+            }
+            if let Ok(Err(_)) = tokio::time::timeout(LIST_INTERVAL, metrics.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// A task that waits for damage, fetches a state, and stops the node with [`Error::Replaced`].
+    pub(crate) async fn run(self) {
+        let mut metrics = self.server.handles.raft.server_metrics();
+        // A mark that has outlasted the start is of a repair that no member could help with.
+        let mut is_damaged = dir::is_marked_damaged(&self.path);
+        while !is_damaged {
+            sole_member::wait_for_others(&mut metrics).await;
+            next_round(CHECK_INTERVAL).await;
+            is_damaged = self.has_damaged_state() && self.peer_list().has_others();
+        }
+        self.mark().await;
+
+        let mut sources = Sources::new(self.dial.clone(), self.peer_list(), self.incarnation);
+        let mut pause = FIRST_PAUSE;
+        while let Err(reason) = self.fetch(&mut sources).await {
+            tracing::warn!("the damaged state is not replaced yet: {reason}");
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(LONGEST_PAUSE);
+            sole_member::wait_for_others(&mut metrics).await;
+            sources.learn(&self.peer_list());
+        }
+        tracing::info!("the damaged state is replaced by that of another member");
+        count_repair(Repair::State);
+        self.server.handles.transport.end(Error::Replaced);
+    }
+
+    /// Turns a failure that the next start can repair into [`Error::Replaced`], after which callers open the node again.
+    pub(crate) async fn explain(&self, failure: Error) -> Error {
+        let Error::Storage(text) = &failure else { return failure };
+        if PeerList::read(&self.path).is_none() {
+            return failure;
+        }
+
+        if self.has_damaged_state() {
+            self.mark().await;
+        } else if !remedy::is_damage(text) || !self.has_damaged_log().await {
+            return failure;
+        }
+        tracing::error!("the member starts again to repair its data: {}", remedy::cause(text));
+        Error::Replaced
+    }
+
+    fn has_damaged_state(&self) -> bool {
+        self.server.handles.reader.failure().is_some_and(|text| remedy::is_damage(&text))
+    }
+
+    async fn has_damaged_log(&self) -> bool {
+        let disk = self.server.handles.log.disk();
+        matches!(blocking(move || disk.verify(&mut |_| true)).await, Ok(Ok(Some(_))))
+    }
+
+    /// Lets the next start fetch a state first. It may not read the damaged part itself.
+    async fn mark(&self) {
+        let path = self.path.clone();
+        if let Err(error) = blocking(move || dir::mark_damaged(&path)).await.flatten() {
+            tracing::warn!("the damage cannot be recorded in {}: {error}", self.path.display());
+        }
+    }
+
+    async fn fetch(&self, sources: &mut Sources) -> Result<(), String> {
+        let PeerServer { handles, staging, receiving, state_source, .. } = &*self.server;
+        let round = sources.ask().await;
+        let purged = log::purged(&*handles.log.disk()).map_err(|error| error.to_string())?;
+        let source =
+            sources.choose(round, Requirement { applied: purged, committed: history::committed(&handles.raft) })?;
+        // The next start applies the entries after the new state. It fetches another one if they are gone nevertheless.
+        let _retained = state_source.retention.retain(NO_MEMBER, source.applied.index);
+        sources.fetch(source, staging.clone(), receiving).await
+    }
+
+    fn peer_list(&self) -> PeerList {
+        let transport = &self.server.handles.transport;
+        let membership = self.server.handles.raft.server_metrics().borrow_watched().membership_config.clone();
+        PeerList {
+            identity: Identity { cluster: transport.cluster, node: transport.me },
+            snapshot: transport.bootstrap.snapshot(),
+            membership: (*membership).clone(),
+        }
+    }
+}

@@ -9,7 +9,7 @@ use clap::Args;
 use kelson_common::tasks::Tasks;
 use kelson_controllers::{PrivateKeyPem, SigningAuthority};
 use kelson_process::{shutdown, status};
-use kelson_programs::components;
+use kelson_programs::{components, standalone};
 
 use crate::client::ClientOptions;
 
@@ -52,7 +52,8 @@ pub async fn run(options: ControllersOptions) -> Result<()> {
     let (client, config) = options.client.connect("kube-controller-manager")?;
     let settings = config_from_flags(&options, &config.certificate_authority)?;
     let mut tasks = Tasks::default();
-    status::start(options.metrics_listen, Arc::new(kelson_controllers::metrics), &mut tasks)?;
+    let metrics = || standalone::with_program_metrics(kelson_controllers::metrics());
+    status::start(options.metrics_listen, Arc::new(metrics), &mut tasks)?;
     components::start_elected_controllers(&mut tasks, client, settings);
     shutdown::until_stopped(stop, tasks).await
 }

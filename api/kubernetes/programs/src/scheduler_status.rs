@@ -15,6 +15,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::standalone::with_program_metrics;
+
 /// Time between two checks of all requirements. One takes about 60 small requests with the plugin `Queues`.
 const FULL_CHECK_PERIOD: Duration = Duration::from_secs(30);
 /// Time between two checks of the requirements that are not met.
@@ -66,7 +68,7 @@ impl SchedulerStatus {
 
     async fn connection(self, stream: TcpStream, client: status::Client) {
         let metrics = self.metrics.clone();
-        let page: status::Metrics = Arc::new(move || metrics.text());
+        let page: status::Metrics = Arc::new(move || with_program_metrics(metrics.text()));
         let service = move |request: Request<Body>| -> ResponseFuture {
             let (request, _) = request.into_parts();
             if request.uri.path() == "/readyz"

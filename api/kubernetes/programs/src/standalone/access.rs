@@ -48,6 +48,12 @@ impl Access {
         })
     }
 
+    /// Asks the API server of `client` for both reviews. The health pages are open.
+    pub fn delegated_to(client: Client) -> Access {
+        let open_paths = ["/healthz", "/livez", "/readyz"].map(String::from).into();
+        Access { authentication: Some(client.clone()), authorization: Some(client), open_paths }
+    }
+
     /// Returns the authorities of client certificates: those of the flag, or those that the API server publishes.
     pub async fn client_ca(&self, values: &FlagValues) -> Result<Option<String>> {
         let named = content(values, "client-ca-file")?;

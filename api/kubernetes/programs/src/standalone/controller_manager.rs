@@ -14,6 +14,7 @@ use kelson_wire::kube::Client;
 use super::connection::{election, kubeconfig};
 use super::controller_flags::{FLAGS, WORKER_FLAGS};
 use super::features::{self, controller_features, is_controller_gate};
+use super::metrics::with_program_metrics;
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
@@ -54,7 +55,8 @@ pub async fn run(values: &FlagValues) -> Result<()> {
             "apiVersion": "kubecontrollermanager.config.k8s.io/v1alpha1", "kind": "KubeControllerManagerConfiguration",
             "Generic": {"Controllers": values.list("controllers")},
         }});
-        server.start(Arc::new(kelson_controllers::metrics), Pages::new(values, gates, &configuration), &mut tasks);
+        let metrics = || with_program_metrics(kelson_controllers::metrics());
+        server.start(Arc::new(metrics), Pages::new(values, gates, &configuration), &mut tasks);
     }
     let token = tasks.token();
     tasks.start("controllers", async move {

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::connection::{election, kubeconfig};
 use super::features::{self, is_scheduler_gate};
+use super::metrics::with_program_metrics;
 use super::pages::Pages;
 use super::serving::SecureServer;
 use super::shared_flags::SHARED_FLAGS;
@@ -78,7 +79,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     if let Some(server) = server {
         let state = metrics.clone();
         pages.readiness = Some(Arc::new(move || state.is_ready(is_candidate)));
-        server.start(Arc::new(move || metrics.text()), pages, &mut tasks);
+        server.start(Arc::new(move || with_program_metrics(metrics.text())), pages, &mut tasks);
     }
     shutdown::until_stopped(stop, tasks).await
 }

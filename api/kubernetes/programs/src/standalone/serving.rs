@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use futures_util::FutureExt;
 use http::{Request, Response};
 use kelson_common::file::replace_private;
 use kelson_common::tasks::Tasks;
@@ -20,6 +21,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::access::Access;
+use super::metrics::MeasuredPages;
 use super::pages::Pages;
 use crate::apiserver::files::pair;
 use crate::apiserver::serving::{key_exchange_groups, tls_options};
@@ -40,7 +42,7 @@ struct Routes {
     tls: ServerTls,
     access: Access,
     metrics: Metrics,
-    pages: Pages,
+    pages: Arc<MeasuredPages>,
 }
 
 impl SecureServer {
@@ -64,11 +66,35 @@ impl SecureServer {
 
     /// Starts to answer, as one of `tasks`.
     pub fn start(self, metrics: Metrics, pages: Pages, tasks: &mut Tasks) {
+        self.serve(metrics, Some(pages), tasks);
+    }
+
+    fn serve(self, own_metrics: Metrics, pages: Option<Pages>, tasks: &mut Tasks) {
         let SecureServer { listener, tls, access } = self;
+        let pages = Arc::new(MeasuredPages::new(pages));
+        let health = pages.clone();
+        let metrics: Metrics = Arc::new(move || own_metrics() + &health.results());
         let routes = Arc::new(Routes { tls, access, metrics, pages });
-        let handle = move |stream, client| connection(stream, client, routes.clone());
+        // A server can start its components again, and an open connection must not keep the earlier ones.
+        let stop = tasks.token();
+        let handle = move |stream, client| {
+            stop.clone().run_until_cancelled_owned(connection(stream, client, routes.clone())).map(drop)
+        };
         tasks.start("secure serving", status::accept(listener, tasks.token(), handle));
     }
+}
+
+/// Serves health and metrics of a component inside of `kelson server`, as one of `tasks`. `tls` is that of the API
+/// port, and the API server of `reviewer` checks tokens and rights.
+pub fn serve_embedded(
+    listener: TcpListener,
+    tls: &ServerTls,
+    reviewer: kelson_wire::kube::Client,
+    metrics: Metrics,
+    tasks: &mut Tasks,
+) {
+    let server = SecureServer { listener, tls: tls.for_http1(), access: Access::delegated_to(reviewer) };
+    server.serve(metrics, None, tasks);
 }
 
 /// Returns the certificate of the flags, that of `--cert-dir`, or a new one, which is kept in that directory.

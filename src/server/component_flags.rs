@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use kelson_common::strconv::parse_bool;
+use kelson_server::PortFlags;
 
 /// Switches of the API server that are always on. Hardening guides name them nevertheless.
 const ALWAYS_ON: [&str; 2] = ["enable-bootstrap-token-auth", "service-account-lookup"];
@@ -20,6 +21,16 @@ pub fn take_switch(flags: &mut Vec<String>, name: &str) -> Result<Option<bool>> 
     }
     flags.retain(|flag| value_of(flag, name).is_none());
     Ok(state)
+}
+
+/// Removes `bind-address` and `secure-port`, and returns their last values.
+pub fn take_port(flags: &mut Vec<String>) -> Result<PortFlags> {
+    let last = |name: &str| flags.iter().rev().find_map(|flag| value_of(flag, name));
+    let mut port = PortFlags::default();
+    port.address = last("bind-address").map(str::parse).transpose().context("bind-address takes an IP address")?;
+    port.port = last("secure-port").map(str::parse).transpose().context("secure-port takes 0 to 65535")?;
+    flags.retain(|flag| value_of(flag, "bind-address").or(value_of(flag, "secure-port")).is_none());
+    Ok(port)
 }
 
 /// Removes the switches of the API server that ask for what it does anyway.

@@ -17,7 +17,7 @@ use kelson_node::dns::ClusterDomain;
 use kelson_process::{interval, shutdown};
 use kelson_programs::{apiserver, standalone};
 use kelson_server::{
-    DataDir, FoundingOptions, JoinTarget, NodeFactory, RecordedIdentity, ServerOptions, TokenAlgorithm,
+    DataDir, FoundingOptions, JoinTarget, MetricsPorts, NodeFactory, RecordedIdentity, ServerOptions, TokenAlgorithm,
 };
 
 use super::component_flags;
@@ -50,6 +50,9 @@ pub struct ServerFlags {
     /// Port of the store, for the other servers only.
     #[arg(long, default_value_t = 2380, value_name = "PORT")]
     peer_port: u16,
+    /// Port of the store's metrics, over HTTPS for users with the right to /metrics; 0 for none [default: 10281].
+    #[arg(long, value_name = "PORT")]
+    store_metrics_port: Option<u16>,
     /// Further name or address in the API server's certificate, such as that of a load balancer.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     tls_san: Vec<String>,
@@ -212,6 +215,11 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
     let has_controller_accounts =
         component_flags::take_switch(&mut flags.kube_controller_manager_arg, "use-service-account-credentials")
             .context("--kube-controller-manager-arg")?;
+    let mut ports = MetricsPorts::default();
+    ports.controllers =
+        component_flags::take_port(&mut flags.kube_controller_manager_arg).context("--kube-controller-manager-arg")?;
+    ports.scheduler = component_flags::take_port(&mut flags.kube_scheduler_arg).context("--kube-scheduler-arg")?;
+    ports.store.port = flags.store_metrics_port;
     let mut founding = FoundingOptions::default();
     founding.cluster_domain = flags.cluster_domain.take();
     founding.token_algorithm = flags.service_account_algorithm;
@@ -227,7 +235,7 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
         flags.kube_controller_manager_arg,
         flags.kube_scheduler_arg,
     )?;
-    let version = version.with_scheduler_extensions(scheduler.extensions);
+    let version = version.with_scheduler_extensions(scheduler.extensions).with_metrics_ports(ports);
     let version = version.with_founding(founding).with_controller_accounts(has_controller_accounts == Some(true));
     kelson_server::run_with(options, version, stop, |_server, _tasks| {
         println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());

@@ -8,6 +8,7 @@ mod custom_ca;
 pub mod data;
 pub mod fixture;
 pub mod machine;
+mod monitoring;
 mod nodes;
 mod preflight;
 mod remedies;

@@ -15,6 +15,7 @@ use crate::health::TaskHealth;
 use crate::key_management::applied::AppliedKeys;
 use crate::keys::ClusterKeys;
 use crate::kubernetes_version::{ComponentFeatures, FeaturesOfMinor};
+use crate::monitoring::sources::ComponentMetrics;
 use crate::options::ServerOptions;
 use crate::records::Records;
 use crate::stored_objects::StoredObjects;
@@ -43,6 +44,7 @@ pub struct ServerContext {
     pub health: TaskHealth,
     pub scheduler: kelson_scheduler::Settings,
     pub scheduler_metrics: Arc<kelson_scheduler::Metrics>,
+    pub metrics: ComponentMetrics,
 }
 
 impl ServerContext {

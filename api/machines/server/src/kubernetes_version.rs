@@ -11,6 +11,7 @@ use kelson_wire::store::Store;
 use serde::Deserialize;
 
 use crate::founding::FoundingOptions;
+use crate::monitoring::ports::MetricsPorts;
 use crate::records::RETRY_INTERVAL;
 use crate::{protocol, stored_objects};
 
@@ -49,6 +50,7 @@ pub struct VersionOptions {
     pub(crate) features: FeaturesOfMinor,
     pub(crate) scheduler_extensions: Extensions,
     pub(crate) founding: FoundingOptions,
+    pub(crate) metrics_ports: MetricsPorts,
 }
 
 impl VersionOptions {
@@ -66,6 +68,7 @@ impl VersionOptions {
             features: Arc::new(features),
             scheduler_extensions: Extensions::default(),
             founding: FoundingOptions::default(),
+            metrics_ports: MetricsPorts::default(),
         })
     }
 
@@ -79,6 +82,12 @@ impl VersionOptions {
     #[must_use]
     pub fn with_founding(self, founding: FoundingOptions) -> VersionOptions {
         VersionOptions { founding, ..self }
+    }
+
+    /// Adds the addresses of the ports for metrics.
+    #[must_use]
+    pub fn with_metrics_ports(self, metrics_ports: MetricsPorts) -> VersionOptions {
+        VersionOptions { metrics_ports, ..self }
     }
 
     /// Chooses whether each controller acts as its own service account, as with `use-service-account-credentials`.

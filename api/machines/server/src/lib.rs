@@ -16,6 +16,7 @@
 //! | `local_node`, `quota`, `reserve` | the node on the same machine; the end of the alarm NOSPACE; room for a start |
 //! | `backup`, `restore`, `recovery` | backups on a schedule; a cluster from a backup, or from one server |
 //! | `health` | the failures of background tasks |
+//! | `monitoring` | the ports and targets for Prometheus |
 //! | `routes`, `protocol`, `admin` | `/kelson/v1/` on the API port, and its client |
 //!
 //! Errors are messages for the administrator, with their causes and remedies; callers inspect only [`RemovedServer`]
@@ -39,6 +40,7 @@ mod kubernetes_version;
 mod leader;
 mod local_node;
 mod member;
+mod monitoring;
 mod options;
 mod preflight;
 mod progress;
@@ -66,6 +68,7 @@ pub use identity::{RecordedIdentity, wait_for_address};
 pub use key_management::protocol::KeyStatus;
 pub use keys::{CustomCa, RotationKind, TokenAlgorithm};
 pub use kubernetes_version::{ComponentFeatures, VersionOptions};
+pub use monitoring::ports::{MetricsPorts, PortFlags};
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset, reset_with};

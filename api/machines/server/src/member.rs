@@ -38,7 +38,11 @@ pub fn peer_url(address: SocketAddr) -> String {
 
 /// Listens on a port of this server, which came from `flag`.
 pub async fn listen(options: &ServerOptions, port: u16, flag: &str) -> Result<TcpListener> {
-    let address = SocketAddr::new(options.listen_address(port), port);
+    listen_at(SocketAddr::new(options.listen_address(port), port), flag).await
+}
+
+/// The same for any address.
+pub async fn listen_at(address: SocketAddr, flag: &str) -> Result<TcpListener> {
     let remedy = || format!("cannot listen on {address} (stop what uses it, or change {flag} or --bind-address)");
     if address.is_ipv4() { TcpListener::bind(address).await } else { bind_ipv6(address) }.with_context(remedy)
 }
@@ -121,5 +125,5 @@ fn limits() -> kelson_etcd::ServerOptions {
 
 /// The member as the store of the API server.
 pub fn local_store(node: &Node) -> LocalStore {
-    LocalStore::new(node.clone(), limits().max_request_bytes).with_quota(QUOTA_BYTES)
+    LocalStore::measured(node.clone(), limits())
 }

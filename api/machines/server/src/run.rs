@@ -8,6 +8,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use futures_util::future::BoxFuture;
 use kelson_common::failpoint;
 use kelson_common::tasks::Tasks;
+use kelson_etcd::LocalStore;
 use kelson_kube::{FeatureGates, Gateway, KubernetesVersion};
 use kelson_node::tunnel::TunnelServer;
 use kelson_raft::{Error, Node};
@@ -25,6 +26,7 @@ use crate::health::{ROTATION_PATIENCE, TaskHealth};
 use crate::join::{self, Sponsor};
 use crate::keys::check_clock;
 use crate::kubernetes_version::{ComponentFeatures, VersionOptions, check_step};
+use crate::monitoring::{self, sources::ComponentMetrics};
 use crate::options::ServerOptions;
 use crate::records::{RETRY_INTERVAL, Records};
 use crate::routes::Routes;
@@ -111,6 +113,7 @@ pub async fn run_with(
     reserve::release_if_full(&options.data_dir);
     // The port opens only when requests can be answered. Until then clients turn to other servers at once.
     drop(member::listen(&options, options.api_port, "--api-port").await?);
+    version.metrics_ports.check(&options).await?;
 
     // The token of an earlier cluster may be the only key to its backups, so a join that is undone puts it back.
     let dir = &options.data_dir;
@@ -224,12 +227,13 @@ async fn run_member(
         failpoint::check("join/open-store")?;
     }
     let node = member::open(options, record, listener, &mut tasks.store).await?;
-    let records = Records { store: Arc::new(member::local_store(&node)), known: watch::Sender::new(keys) };
+    let store = member::local_store(&node);
+    let records = Records { store: Arc::new(store.clone()), known: watch::Sender::new(keys) };
     let renewing = credentials::keep_fresh(options.clone(), records.known.subscribe(), renewed, tasks.health.clone());
     start_until_stopped(&mut tasks.keys, "certificates", renewing);
     let serving = async {
         checked?;
-        let context = start_serving(launch, record, &node, &records, credentials, &mut tasks).await?;
+        let context = start_serving(launch, record, &node, store, &records, credentials, &mut tasks).await?;
         on_ready(&RunningServer { admin: context.admin(), node: node.clone() }, &mut tasks.clients);
         let failure = tokio::select! {
             failure = tasks.clients.failed() => failure,
@@ -262,6 +266,7 @@ fn start_serving<'a>(
     launch @ Launch { options, .. }: Launch<'a>,
     record: &'a mut MemberRecord,
     node: &'a Node,
+    store: LocalStore,
     records: &'a Records,
     credentials: watch::Receiver<Arc<Credentials>>,
     tasks: &'a mut TaskGroups,
@@ -274,7 +279,7 @@ fn start_serving<'a>(
         start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
         start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());
         start_until_stopped(&mut tasks.keys, "quota", quota::run(node.clone()));
-        let context = start_api(launch, record, node, records, credentials, tasks).await?;
+        let context = start_api(launch, record, node, store, records, credentials, tasks).await?;
         start_clients(&context, &mut tasks.clients)?;
         if record.is_joining {
             finish_join(options, record)?;
@@ -405,6 +410,7 @@ async fn start_api(
     Launch { options, version, .. }: Launch<'_>,
     record: &MemberRecord,
     node: &Node,
+    store: LocalStore,
     records: &Records,
     mut credentials: watch::Receiver<Arc<Credentials>>,
     tasks: &mut TaskGroups,
@@ -416,6 +422,7 @@ async fn start_api(
     scheduler.config = options.scheduler.clone();
     scheduler.extensions = version.scheduler_extensions.clone();
     let features_of_minor = version.features.clone();
+    let metrics_ports = version.metrics_ports;
     let health = tasks.health.clone();
     let watching = health.clone().watch_rotations(records.known.subscribe(), ROTATION_PATIENCE);
     start_until_stopped(&mut tasks.clients, "health", watching);
@@ -456,6 +463,7 @@ async fn start_api(
         features_of_minor,
         backups,
         health,
+        metrics: ComponentMetrics::new(store, version.numbers()),
         scheduler_metrics: scheduler.new_metrics(),
         scheduler: scheduler.with_features(features.scheduler),
     });
@@ -467,6 +475,7 @@ async fn start_api(
     }
     let routes = Arc::new(Routes { context: context.clone(), tunnels });
     let listener = member::listen(options, options.api_port, "--api-port").await?;
+    monitoring::start(metrics_ports, &context, &tls, &mut tasks.clients).await;
     tasks.api.start("API server", gateway.serve_with(listener, tls, Some(routes), tasks.api.token()));
     Ok(context)
 }

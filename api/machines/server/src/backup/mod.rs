@@ -48,15 +48,29 @@ pub struct BackupSettings {
 /// Gets the name of the backup.
 type BackupRequest = oneshot::Sender<Result<String>>;
 
+/// The newest backup that was read back from its location. Times are in seconds since 1970.
+#[derive(Clone, Copy, Default)]
+pub struct RestorePoint {
+    /// 0 if there is none.
+    pub time: i64,
+    /// When the schedule asks for a newer one; `None` without a schedule.
+    pub next_due: Option<i64>,
+}
+
 /// What the routes know of the [`BackupTask`].
 pub struct BackupHandle {
     requests: mpsc::Sender<BackupRequest>,
     status: watch::Receiver<BackupStatus>,
+    restore_point: watch::Receiver<RestorePoint>,
 }
 
 impl BackupHandle {
     pub fn status(&self) -> BackupStatus {
         self.status.borrow().clone()
+    }
+
+    pub fn restore_point(&self) -> RestorePoint {
+        *self.restore_point.borrow()
     }
 
     /// Makes a backup, and returns its name. It is finished even if the caller stops waiting.
@@ -82,6 +96,7 @@ pub struct BackupTask {
     attempted: i64,
     requests: mpsc::Receiver<BackupRequest>,
     status: watch::Sender<BackupStatus>,
+    restore_point: watch::Sender<RestorePoint>,
 }
 
 impl BackupTask {
@@ -98,6 +113,9 @@ impl BackupTask {
         let (status, receiver) = watch::channel(BackupStatus { location, ..BackupStatus::default() });
         let cluster = history::history_of(&records.known.borrow().cluster_id, node);
         let latest = BackupName { time: 0, server: server.into(), cluster };
+        // A location that never answers must not look like a server without a schedule.
+        let first_due = settings.schedule.as_ref().map(|_| now());
+        let (restore_point, published) = watch::channel(RestorePoint { time: 0, next_due: first_due });
         let task = BackupTask {
             settings: settings.clone(),
             dir: dir.clone(),
@@ -109,17 +127,23 @@ impl BackupTask {
             latest,
             requests,
             status,
+            restore_point,
         };
-        (task, BackupHandle { requests: sender, status: receiver })
+        (task, BackupHandle { requests: sender, status: receiver, restore_point: published })
     }
 
     /// Runs until it is dropped. Failures are logged and retried, and do not end the server.
     pub async fn run(mut self) -> Result<()> {
         // If the location cannot be read, the first backup is due at once, and reports why.
         let earlier = self.settings.repository.list().await.unwrap_or_default().into_iter().map(|backup| backup.name);
-        let own = earlier.filter(|name| name.has_origin_of(&self.latest)).map(|name| name.time);
+        let own: Vec<i64> = earlier.filter(|name| name.has_origin_of(&self.latest)).map(|name| name.time).collect();
         // The age of a backup from the future is unknown.
-        self.latest.time = own.filter(|time| *time <= now()).max().unwrap_or(0);
+        self.latest.time = own.iter().copied().filter(|time| *time <= now()).max().unwrap_or(0);
+        // Releases without this record have read their backups back, too.
+        let last_read = self.dir.backup_record().read_back.map_or(self.latest.time, |time| time.min(self.latest.time));
+        if let Some(time) = own.into_iter().filter(|time| *time <= last_read).max() {
+            self.set_restore_point(time);
+        }
         self.load_record();
 
         // After a revert, the newest backup at the location is of the history that was given up.
@@ -179,7 +203,14 @@ impl BackupTask {
     }
 
     fn save_record(&self) -> Result<()> {
-        self.dir.record_backup(self.settings.repository.location(), &self.latest.cluster, self.ca_generation)
+        let location = self.settings.repository.location();
+        let read_back = self.restore_point.borrow().time;
+        self.dir.record_backup(location, &self.latest.cluster, self.ca_generation, read_back)
+    }
+
+    fn set_restore_point(&self, time: i64) {
+        let due = self.settings.schedule.as_ref().and_then(|schedule| next_due(schedule, Some(time), now()));
+        self.restore_point.send_replace(RestorePoint { time, next_due: due });
     }
 
     fn latest_time(&self) -> Option<i64> {
@@ -230,6 +261,9 @@ impl BackupTask {
             Err(error) if error.is_mismatch() => bail!("{}: {error}", repository.location()),
             other => other,
         };
+        if read_back.is_ok() {
+            self.set_restore_point(name.time);
+        }
         self.latest = name;
         self.ca_generation = keys.ca_generation;
 

@@ -22,6 +22,8 @@ pub struct BackupRecord {
     has_external: bool,
     pub history: String,
     pub ca_generation: Option<u64>,
+    /// Time of the newest backup that could be read back, in seconds since 1970, or 0.
+    pub read_back: Option<i64>,
 }
 
 impl DataDir {
@@ -49,13 +51,14 @@ impl DataDir {
     }
 
     /// Records a backup that has been saved at `location`.
-    pub(crate) fn record_backup(&self, location: &str, history: &str, ca_generation: u64) -> Result<()> {
+    pub(crate) fn record_backup(&self, location: &str, history: &str, ca_generation: u64, read_back: i64) -> Result<()> {
         let disk =
             mount_point_of(Path::new(location)).filter(|disk| Some(disk) != mount_point_of(self.path()).as_ref());
         let location = self.unless_default(location);
         let has_external = location.is_some() || self.has_external_backups();
         let ca_generation = Some(ca_generation);
-        let record = BackupRecord { location, disk, has_external, history: history.into(), ca_generation };
+        let read_back = Some(read_back);
+        let record = BackupRecord { location, disk, has_external, history: history.into(), ca_generation, read_back };
         write(&self.backup_record_file(), &serde_json::to_string(&record)?)
     }
 

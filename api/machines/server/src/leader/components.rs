@@ -10,6 +10,7 @@ use kelson_common::tasks::Tasks;
 use kelson_controllers::{Config, Credentials, PrivateKeyPem, SigningAuthority};
 use kelson_kube::User;
 use kelson_raft::Node;
+use kelson_wire::kube::client_metrics::ClientMetrics;
 use kelson_wire::kube::{Body, BoxError, Client, Gvr, Transport, timestamp};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 struct LeaderOnly {
     transport: Arc<dyn Transport>,
     node: Node,
+    metrics: Option<Arc<ClientMetrics>>,
 }
 
 #[async_trait::async_trait]
@@ -40,7 +42,12 @@ impl Transport for LeaderOnly {
         if request.method() != Method::GET && !(self.node.is_leader() && self.node.has_leader()) {
             return Err("this server no longer leads".into());
         }
-        self.transport.call(request).await
+        let pending = self.metrics.as_ref().map(|metrics| metrics.begin(request.method()));
+        let response = self.transport.call(request).await;
+        if let Some(pending) = pending {
+            pending.end(response.as_ref().ok().map(Response::status));
+        }
+        response
     }
 }
 
@@ -65,7 +72,7 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
     let scheduling =
         kelson_scheduler::run_configured(client(SCHEDULER), context.scheduler.clone(), metrics, tasks.token());
     tasks.start("scheduler", scheduling.map(anyhow::Ok));
-    let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone() });
+    let transport = Arc::new(LeaderOnly { transport: context.transport(), node: context.node.clone(), metrics: None });
     let domain = keys.settings.domain().to_owned();
     let addons = kelson_addons::run_with(transport, context.info(), domain, context.health.reporter(), tasks.token());
     tasks.start("add-ons", addons);
@@ -76,13 +83,16 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
 /// Calls in this process as the user of a component.
 fn transport_of(context: &ServerContext, component: &str) -> Arc<dyn Transport> {
     let transport = context.gateway.transport(User::new(&format!("system:{component}"), &[AUTHENTICATED]));
-    Arc::new(LeaderOnly { transport, node: context.node.clone() })
+    let metrics = &context.metrics;
+    let metrics = if component == SCHEDULER { &metrics.scheduler_client } else { &metrics.controllers_client };
+    Arc::new(LeaderOnly { transport, node: context.node.clone(), metrics: Some(metrics.clone()) })
 }
 
 /// Runs each controller as its own service account.
 async fn run_with_accounts(context: Arc<ServerContext>, config: Config, stop: CancellationToken) -> anyhow::Result<()> {
     let transport = Arc::new(controller_accounts::connect(&context.options, &context.keys())?);
-    let anonymous: Arc<dyn Transport> = Arc::new(LeaderOnly { transport, node: context.node.clone() });
+    let metrics = Some(context.metrics.controllers_client.clone());
+    let anonymous: Arc<dyn Transport> = Arc::new(LeaderOnly { transport, node: context.node.clone(), metrics });
     let credentials = Credentials { manager: transport_of(&context, CONTROLLERS), anonymous: Some(anonymous) };
     let admin = context.admin();
     let allowing = async {

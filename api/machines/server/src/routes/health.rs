@@ -1,18 +1,10 @@
-//! The state of this server's background tasks, as a health check and as metrics.
-
-use std::time::{Duration, SystemTime};
+//! The state of this server's background tasks, as a health check.
 
 use http::StatusCode;
-use kelson_common::prometheus::{Kind, TextWriter};
-use kelson_wire::kube::timestamp;
 
 use super::refusal::Refusal;
 use crate::context::ServerContext;
-use crate::health::TaskStates;
-use crate::protocol::BackupStatus;
-
-/// Time that a backup may take after it is due.
-const BACKUP_GRACE: Duration = Duration::from_secs(3600);
+use crate::monitoring::tasks::states;
 
 /// The names of the tasks if all work, or else one line for each failure.
 pub fn check(context: &ServerContext) -> Result<Vec<&'static str>, Refusal> {
@@ -23,40 +15,4 @@ pub fn check(context: &ServerContext) -> Result<Vec<&'static str>, Refusal> {
         return Ok(states.into_keys().collect());
     }
     Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, failures.join("\n")))
-}
-
-pub fn write_metrics(context: &ServerContext, text: &mut String) {
-    const FAILING: &str = "kelson_server_task_failing";
-    let mut writer = TextWriter::new(text);
-    writer.describe(FAILING, Kind::Gauge, "1 while a background task of this server cannot succeed.");
-    for (task, failure) in states(context) {
-        writer.sample(FAILING, &[("task", &task)], u8::from(failure.is_some()));
-    }
-
-    let latest = context.backups.status().latest.and_then(|time| timestamp::parse(&time));
-    let seconds = latest.map_or(0, |time| timestamp::to_unix(time).0);
-    writer.gauge("kelson_server_last_backup_timestamp_seconds", "Time of this server's latest backup, or 0.", seconds);
-}
-
-/// Some tasks are judged by their results, which also shows one that hangs.
-fn states(context: &ServerContext) -> TaskStates {
-    let now = SystemTime::now();
-    let mut states = context.health.states();
-    states.insert("backups", backup_failure(context.backups.status(), now));
-
-    // Certificates are renewed at half of their life.
-    let expires = context.credentials.borrow().expires;
-    let is_overdue = expires < now + context.options.certificate_lifetime / 4;
-    let overdue = || format!("they are not renewed, and end at {}: see the log", timestamp::format(expires));
-    states.insert("certificates", is_overdue.then(overdue));
-    states
-}
-
-fn backup_failure(status: BackupStatus, now: SystemTime) -> Option<String> {
-    if !status.failure.is_empty() {
-        return Some(status.failure);
-    }
-    let due = status.due?;
-    let is_overdue = timestamp::parse(&due)? + BACKUP_GRACE < now;
-    is_overdue.then(|| format!("the backup that was due at {due} has not ended: check {}", status.location))
 }

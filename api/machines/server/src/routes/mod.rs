@@ -30,7 +30,7 @@ use crate::credentials::MASTERS;
 use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
 use crate::key_management::status::own_uses;
 use crate::keys::RotationKind;
-use crate::progress;
+use crate::{monitoring, progress};
 use crate::protocol::{
     BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, MAX_BODY_BYTES, METRICS_PATH,
     MOVE_CHECK_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
@@ -203,10 +203,9 @@ impl Routes {
         if !allowed.status().is_success() {
             return Ok(allowed);
         }
-        let mut text = kelson_controllers::metrics();
-        progress::write_metrics(&self.context, &mut text);
+        let mut text = monitoring::controllers_page(&self.context);
         text.push_str(&without_families_of(&text, &self.context.scheduler_metrics.text()));
-        health::write_metrics(&self.context, &mut text);
+        text.push_str(&without_families_of(&text, &self.context.metrics.store.metrics()));
         Ok(response("text/plain; version=0.0.4", text))
     }
 }

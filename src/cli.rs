@@ -28,6 +28,8 @@ pub enum Command {
     Doctor(crate::doctor::DoctorOptions),
     /// Remove this machine's server or node, with its data.
     Uninstall(crate::uninstall::UninstallOptions),
+    /// Print Kelson's alert rules for Prometheus.
+    Alerts(crate::monitoring::AlertsOptions),
     /// Run the store, with etcd's flags.
     #[command(disable_help_flag = true)]
     Store {

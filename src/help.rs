@@ -19,7 +19,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Schedule pods and share GPUs", &["scheduler", "explain", "replay"]),
     ("Run a cluster on your own machines", &["server", "node", "deploy", "doctor", "uninstall"]),
     ("Run AKS scripts offline", &["cloud", "vm"]),
-    ("Other commands", &["portal", "logs", "bench", "completion", "version", "help"]),
+    ("Other commands", &["portal", "logs", "alerts", "bench", "completion", "version", "help"]),
 ];
 
 /// Parses the command line. After help or a mistake, the process ends.

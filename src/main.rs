@@ -17,6 +17,7 @@ mod examples;
 mod help;
 mod kind;
 mod logs;
+mod monitoring;
 mod node;
 mod nodesim;
 mod output;
@@ -200,6 +201,10 @@ fn start(cli: Cli) -> Result<()> {
             Command::Tools(options) => options.run(),
             Command::Kind { .. } | Command::SetupEnvtest { .. } | Command::Docker { .. } => {
                 anyhow::bail!("this tool has no --log: use its -v")
+            }
+            Command::Alerts(options) => {
+                monitoring::print(&options);
+                Ok(())
             }
             Command::Completion { shell } => {
                 completion::print(shell);

@@ -14,9 +14,9 @@ mod shared_flags;
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
 pub use self::metrics::{with_program_metrics, write_program_metrics};
 pub use self::serving::serve_embedded;
+use anyhow::{Result, bail};
 pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
 pub use features::{
     component_gates, controller_features, kubelet_gates, parse_gates, reads_gate, scheduler_features, served_gates,

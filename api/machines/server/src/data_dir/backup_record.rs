@@ -51,7 +51,13 @@ impl DataDir {
     }
 
     /// Records a backup that has been saved at `location`.
-    pub(crate) fn record_backup(&self, location: &str, history: &str, ca_generation: u64, read_back: i64) -> Result<()> {
+    pub(crate) fn record_backup(
+        &self,
+        location: &str,
+        history: &str,
+        ca_generation: u64,
+        read_back: i64,
+    ) -> Result<()> {
         let disk =
             mount_point_of(Path::new(location)).filter(|disk| Some(disk) != mount_point_of(self.path()).as_ref());
         let location = self.unless_default(location);

@@ -23,16 +23,16 @@ use component::Component;
 use ports::MetricsPorts;
 
 fn page(component: Component, context: &ServerContext) -> String {
-        let metrics = &context.metrics;
-        let (mut text, client) = match component {
-            Component::Controllers => (controllers_page(context), &metrics.controllers_client),
-            Component::Scheduler => (context.scheduler_metrics.text(), &metrics.scheduler_client),
-            Component::Store => return metrics.store.metrics(),
-        };
-        let mut page = TextWriter::new(&mut text);
-        client.write(&mut page);
-        write_program_metrics(&mut page, metrics.release);
-        text
+    let metrics = &context.metrics;
+    let (mut text, client) = match component {
+        Component::Controllers => (controllers_page(context), &metrics.controllers_client),
+        Component::Scheduler => (context.scheduler_metrics.text(), &metrics.scheduler_client),
+        Component::Store => return metrics.store.metrics(),
+    };
+    let mut page = TextWriter::new(&mut text);
+    client.write(&mut page);
+    write_program_metrics(&mut page, metrics.release);
+    text
 }
 
 /// The metrics of the controllers and of the server's own tasks. kube-prometheus needs no further target for these.
@@ -45,29 +45,29 @@ pub fn controllers_page(context: &ServerContext) -> String {
 
 /// Serves the ports and publishes them as targets, as some of `tasks`.
 pub async fn start(ports: MetricsPorts, context: &Arc<ServerContext>, tls: &ServerTls, tasks: &mut Tasks) {
-        let options = &context.options;
-        let mut published = Vec::new();
-        for component in Component::ALL {
-            let Some(address) = ports.address(component, options) else { continue };
-            let listener = match member::listen_at(address, component.flag()).await {
-                Ok(listener) => listener,
-                Err(error) => {
-                    tracing::warn!("the metrics of {} have no port: {error:#}", component.name());
-                    continue;
-                }
-            };
-            let server = context.clone();
-            serve_embedded(listener, tls, context.admin(), Arc::new(move || page(component, &server)), tasks);
-            if let Some(reachable) = reachable_address(address.ip(), options.advertise) {
-                published.push((component, SocketAddr::new(reachable, address.port())));
+    let options = &context.options;
+    let mut published = Vec::new();
+    for component in Component::ALL {
+        let Some(address) = ports.address(component, options) else { continue };
+        let listener = match member::listen_at(address, component.flag()).await {
+            Ok(listener) => listener,
+            Err(error) => {
+                tracing::warn!("the metrics of {} have no port: {error:#}", component.name());
+                continue;
             }
+        };
+        let server = context.clone();
+        serve_embedded(listener, tls, context.admin(), Arc::new(move || page(component, &server)), tasks);
+        if let Some(reachable) = reachable_address(address.ip(), options.advertise) {
+            published.push((component, SocketAddr::new(reachable, address.port())));
         }
+    }
 
-        let publishing = tasks.token().run_until_cancelled_owned(targets::publish(context.clone(), published));
-        tasks.start("metrics targets", async move {
-            publishing.await;
-            anyhow::Ok(())
-        });
+    let publishing = tasks.token().run_until_cancelled_owned(targets::publish(context.clone(), published));
+    tasks.start("metrics targets", async move {
+        publishing.await;
+        anyhow::Ok(())
+    });
 }
 
 /// The address at which other machines reach a port. Kubernetes accepts no other in an EndpointSlice.

@@ -30,11 +30,11 @@ use crate::credentials::MASTERS;
 use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
 use crate::key_management::status::own_uses;
 use crate::keys::RotationKind;
-use crate::{monitoring, progress};
 use crate::protocol::{
     BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, MAX_BODY_BYTES, METRICS_PATH,
     MOVE_CHECK_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
 };
+use crate::{monitoring, progress};
 use refusal::{Refusal, json, response};
 
 /// How long a request waits for its backup. It is answered within [`TIMEOUT`].

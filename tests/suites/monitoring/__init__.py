@@ -1,0 +1,1 @@
+"""Kelson under a real Prometheus, with the rules of kube-prometheus and of etcd."""

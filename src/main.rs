@@ -111,11 +111,11 @@ fn main() -> ExitCode {
     }
     let ended = match &cli.command {
         Command::Migrate(options)
-            if options.follow && matches.value_source("log") == Some(ValueSource::CommandLine) =>
+            if options.runs_member() && matches.value_source("log") == Some(ValueSource::CommandLine) =>
         {
             Err(anyhow::anyhow!("a member has no --log: use `-- --log-level LEVEL`"))
         }
-        Command::Migrate(options) if options.follow => options.run_member(&program),
+        Command::Migrate(options) if options.runs_member() => options.run_member(&program),
         Command::Check(options) => Ok(check::main(options, &cli.log)),
         Command::CheckRun { folder } => check::worker(folder.as_deref(), &cli.log),
         Command::Run(options) => run::main(options, &cli.log),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use kelson_snapshot::migrate::{from_directory, from_running};
 use tokio::task::block_in_place;
 
@@ -14,6 +14,7 @@ use super::target::TargetMember;
 
 #[derive(Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+#[command(group = ArgGroup::new("member").args(["follow", "to"]))]
 pub struct MigrateOptions {
     #[command(subcommand)]
     command: Option<FollowCommand>,
@@ -22,8 +23,12 @@ pub struct MigrateOptions {
     pub follow: bool,
     /// The etcd to move from: one or more endpoints, of which the first that answers is asked, or the data directory of
     /// an etcd that is stopped.
-    #[arg(long, required = true, value_name = "URL|DIR", value_delimiter = ',')]
+    #[arg(long, required_unless_present = "to", value_name = "URL|DIR", value_delimiter = ',')]
     pub from: Vec<String>,
+    /// Run an existing member so that `kelson migrate back` can make it relay to the etcd at these endpoints.
+    #[arg(long, value_name = "URL", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["from", "from_wal_dir", "discard_v2_keys"])]
+    to: Vec<String>,
     /// The `--wal-dir` of the stopped etcd, where it had one.
     #[arg(long, value_name = "DIR")]
     pub from_wal_dir: Option<PathBuf>,
@@ -34,15 +39,23 @@ pub struct MigrateOptions {
     pub connection: ConnectionOptions,
     #[command(flatten)]
     pub target: TargetMember,
-    /// With --follow: the flags of `kelson store` for this member.
-    #[arg(last = true, requires = "follow", value_name = "FLAGS")]
+    /// With --follow or --to: the flags of `kelson store` for this member.
+    #[arg(last = true, requires = "member", value_name = "FLAGS")]
     store_flags: Vec<String>,
 }
 
 impl MigrateOptions {
-    /// Runs `kelson migrate --follow`. The member has a runtime and a log of its own.
+    /// Whether the command is a member of a store.
+    pub fn runs_member(&self) -> bool {
+        self.follow || !self.to.is_empty()
+    }
+
+    /// Runs `kelson migrate --follow` or `--to`. The member has a runtime and a log of its own.
     pub fn run_member(&self, program: &str) -> Result<ExitCode> {
-        let source = self.connection.to(&self.from, "--from").source()?;
+        let source = match self.follow {
+            true => self.connection.to(&self.from, "--from").source()?,
+            false => self.connection.to(&self.to, "--to").source()?.into_target(),
+        };
         let flags = [self.target.store_flags(), self.store_flags.clone()].concat();
         Ok(kelson_store::follow(program, &flags, kelson_allocator::use_small_pages, &source))
     }

@@ -29,7 +29,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Longest wait for a revision that the source already has.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Seconds of a lease that was revoked before its time could be read.
-const UNKNOWN_TTL: i64 = 60;
+pub(crate) const UNKNOWN_TTL: i64 = 60;
 
 pub(crate) struct Feed {
     source: Source,
@@ -218,7 +218,7 @@ impl Round {
 }
 
 /// Notices a source that was restored from an older snapshot. It can have the same cluster ID.
-async fn check_history(source: &Source, position: &Position) -> Result<()> {
+pub(crate) async fn check_history(source: &Source, position: &Position) -> Result<()> {
     let newest = source.revision().await?;
     if newest < position.revision {
         return Err(went_back(newest, position));

@@ -2,14 +2,15 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `source`, `download` | the calls to the source, and its snapshot |
+//! | `source`, `connection`, `download` | the calls to the source, and its snapshot |
 //! | `change`, `feed` | changes of keys, leases, users and compaction, and how they are read in order |
 //! | `merge` | a snapshot and later changes as one new snapshot |
-//! | [`migration`] | applies the changes to a cluster, which then takes the place of the source |
+//! | [`migration`] | applies the changes to a cluster, which then takes the place of the source; and the way back |
 //! | [`archive`] | stores the changes in a folder or in S3, and restores a revision or a time |
 
 pub mod archive;
 mod change;
+mod connection;
 mod download;
 mod error;
 mod feed;

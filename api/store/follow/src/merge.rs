@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::path::Path;
 
-use kelson_bolt::schema::{self, At, KeyValue, Saver};
+use kelson_bolt::schema::{self, At, KeyValue, Parts, Saver};
 use kelson_bolt::{Db, Writer};
 use kelson_wire::pb::mvccpb;
 
@@ -19,7 +19,11 @@ pub(crate) type Replay<'a> = &'a dyn Fn(&mut dyn FnMut(Change) -> Result<()>) ->
 /// The result has no alarms, which concern the members of the source. Its leases have their full time, because
 /// renewals are unknown. All keys are in memory meanwhile, as in a running store.
 pub(crate) fn merge(base: &Db, changes: Replay, scratch: &Path) -> Result<File> {
-    let mut parts = schema::parts(base)?;
+    merge_with(base, schema::parts(base)?, changes, scratch)
+}
+
+/// Like [`merge`], with `parts` in place of those of `base`.
+pub(crate) fn merge_with(base: &Db, mut parts: Parts, changes: Replay, scratch: &Path) -> Result<File> {
     let mut position = Position::of(base)?;
     changes(&mut |change| {
         position.advance(&change)?;

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kelson_wire::pb::etcdserverpb::{
-    AuthStatusRequest, AuthStatusResponse, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, RangeRequest, RangeResponse,
+    AuthStatusRequest, AuthStatusResponse, AuthenticateRequest, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
+    RangeRequest, RangeResponse,
 };
-use kelson_wire::remote::{RemoteOptions, Transfer};
+use kelson_wire::remote::{RemoteOptions, Transfer, TransferError};
 
 use crate::change::AuthVersion;
+use crate::connection;
 use crate::download::download;
 use crate::error::{Error, Result, unnamed_file};
 
@@ -20,13 +22,14 @@ pub(crate) const ZERO: Bytes = Bytes::from_static(b"\0");
 /// Time between two log lines about the progress of long work.
 pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Most concurrent requests for leases.
-const CONCURRENT_LEASES: usize = 32;
+pub(crate) const CONCURRENT_LEASES: usize = 32;
 
 /// How to reach the store that is followed.
 #[derive(Clone)]
 pub struct SourceOptions {
     pub(crate) remote: RemoteOptions,
     credentials: Option<(String, String)>,
+    is_target: bool,
 }
 
 /// A connection to one member.
@@ -37,12 +40,24 @@ pub(crate) struct Source {
     pub member: u64,
     /// Whether the member led when the connection was made.
     pub is_leader: bool,
+    /// How to read the metrics of a member that lacks the call `AuthStatus`, which came with etcd 3.5.
+    metrics: Option<RemoteOptions>,
 }
 
 impl SourceOptions {
     /// `credentials` are the name and password of a user with the role `root`. They are used while auth is enabled.
     pub fn new(remote: RemoteOptions, credentials: Option<(String, String)>) -> SourceOptions {
-        SourceOptions { remote, credentials }
+        SourceOptions { remote, credentials, is_target: false }
+    }
+
+    /// The same etcd as the end of the way back only. Nothing is copied from it.
+    pub fn into_target(self) -> SourceOptions {
+        SourceOptions { is_target: true, ..self }
+    }
+
+    /// Whether these options come from [`SourceOptions::into_target`].
+    pub fn is_target(&self) -> bool {
+        self.is_target
     }
 
     /// The URLs of the members, in the order in which they are tried.
@@ -74,9 +89,7 @@ impl SourceOptions {
         let remote = self.only(endpoint);
         let credentials = self.credentials.as_ref().map(|(name, password)| (name.as_str(), password.as_str()));
         let (transfer, status) = match Transfer::connect(&remote, credentials).await {
-            Err(error) if error.to_string().contains("authentication is not enabled") => {
-                Transfer::connect(&remote, None).await?
-            }
+            Err(error) if is_auth_disabled(&error) => Transfer::connect(&remote, None).await?,
             connected => connected?,
         };
 
@@ -88,7 +101,9 @@ impl SourceOptions {
         if status.leader == 0 || status.is_learner {
             return Err(Error::Failed(format!("{endpoint} has no leader, or is a learner")));
         }
-        Ok(Source { transfer, cluster: found, member: header.member_id, is_leader: status.leader == header.member_id })
+        let is_leader = status.leader == header.member_id;
+        let metrics = status.version.starts_with("3.4.").then_some(remote);
+        Ok(Source { transfer, cluster: found, member: header.member_id, is_leader, metrics })
     }
 }
 
@@ -119,6 +134,12 @@ impl Source {
         Ok(low)
     }
 
+    /// Whether a compaction has removed `revision`. `false` without an answer.
+    pub async fn has_compacted(&self, revision: i64) -> bool {
+        let probe = RangeRequest { key: ZERO, revision, count_only: true, ..RangeRequest::default() };
+        self.range(probe).await.is_err_and(|error| error.is_compacted())
+    }
+
     /// The granted seconds of each lease; `None` if it is revoked.
     pub async fn lease_ttls(&self, ids: Vec<i64>) -> Result<Vec<(i64, Option<i64>)>> {
         stream::iter(ids).map(|id| self.lease_ttl(id)).buffered(CONCURRENT_LEASES).try_collect().await
@@ -132,9 +153,34 @@ impl Source {
     }
 
     pub async fn auth_version(&self) -> Result<AuthVersion> {
+        if let Some(remote) = &self.metrics {
+            return self.auth_version_from_metrics(remote).await;
+        }
         let found: AuthStatusResponse =
             self.transfer.unary("/etcdserverpb.Auth/AuthStatus", AuthStatusRequest {}).await?;
         Ok(AuthVersion { enabled: found.enabled, revision: found.auth_revision.max(1) })
+    }
+
+    async fn auth_version_from_metrics(&self, remote: &RemoteOptions) -> Result<AuthVersion> {
+        // The member applies all earlier changes first. It then refuses the empty name in one of two ways.
+        self.revision().await?;
+        let attempt = self.transfer.unary::<_, ()>("/etcdserverpb.Auth/Authenticate", AuthenticateRequest::default());
+        let enabled = match attempt.await {
+            Err(error) if is_auth_disabled(&error) => false,
+            Err(error) if !error.to_string().contains("authentication failed") => return Err(error.into()),
+            _ => true,
+        };
+
+        let endpoint = self.transfer.endpoint();
+        let page = connection::get_from_etcd(remote, endpoint, "/metrics").await;
+        let page = page.map_err(|cause| Error::Io { what: format!("cannot read {endpoint}/metrics"), cause })?;
+        let revision = connection::metric(page.body(), "etcd_debugging_auth_revision").ok_or_else(|| {
+            Error::Failed(format!(
+                "{endpoint}/metrics does not show changes of users: run etcd 3.4.8 or later, and 3.4 without \
+                 --listen-client-http-urls"
+            ))
+        })?;
+        Ok(AuthVersion { enabled, revision: (revision as u64).max(1) })
     }
 
     /// Fetches a snapshot with all earlier changes into a file without a name.
@@ -151,4 +197,8 @@ impl Source {
         download(self.transfer.snapshot().await?, &file, scratch, &mut progress).await?;
         Ok(file)
     }
+}
+
+fn is_auth_disabled(error: &TransferError) -> bool {
+    error.to_string().contains("authentication is not enabled")
 }

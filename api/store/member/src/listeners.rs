@@ -12,6 +12,7 @@ use crate::tls::{self, TlsSide};
 use crate::url::{Url, texts};
 
 /// Log fields of a listener that has started to serve.
+#[derive(Clone)]
 pub struct ListenerAddress {
     pub serves: Serves,
     pub is_secure: bool,

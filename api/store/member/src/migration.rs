@@ -1,13 +1,16 @@
-//! The start of a member under `kelson migrate --follow`.
+//! The start of a member under `kelson migrate --follow` or `--to`.
 
 use std::time::Duration;
 
 use kelson_common::file::sync_parent;
+use kelson_etcd::Listener;
 use kelson_follow::SourceOptions;
-use kelson_follow::migration::{self, FOLDER, Migration, START_AGAIN};
+use kelson_follow::migration::{self, FOLDER, Migration, Relays, Replacement, START_AGAIN};
 use kelson_raft::{Config, Node};
 
+use crate::cluster::ClusterIdentity;
 use crate::directory::DirectoryState;
+use crate::listeners::{self, ListenerAddress};
 use crate::settings::MemberSettings;
 use crate::tls::{self, TlsSide};
 use crate::url::Url;
@@ -20,8 +23,39 @@ const JOIN_PAUSE: Duration = Duration::from_millis(250);
 const UNFINISHED: &str = "this member is part of a migration, and etcd may still take writes: start it with \
                           `kelson migrate --follow` until the cut-over is complete";
 
+/// The reason why `kelson store` refuses a member on the way back.
+const GONE_BACK: &str = "this member is part of a migration back to etcd, which may have newer writes: start it with \
+                         `kelson migrate --to`, or delete its data when no client uses it any more";
+
+/// The ports of a migrating member. They stay open between its runs, so that relayed clients do not notice those.
+pub struct Ports {
+    listeners: Vec<Listener>,
+    addresses: Vec<ListenerAddress>,
+    relays: Relays,
+}
+
+impl Ports {
+    /// # Errors
+    /// As [`listeners::bind`].
+    pub fn bind(settings: &mut MemberSettings, source: &SourceOptions) -> Result<Ports, String> {
+        let (listeners, addresses) = listeners::bind(settings)?;
+        let max_sockets = member_config::server_options(settings)?.max_connections;
+        let relays = Relays::new(source, requires_certificates(settings), &listeners, max_sockets);
+        Ok(Ports { listeners, addresses, relays: relays.map_err(|error| format!("cannot relay: {error}"))? })
+    }
+
+    /// The listeners for one run.
+    ///
+    /// # Errors
+    /// If the process may open no more files.
+    pub fn lend(&self) -> Result<(Vec<Listener>, Vec<ListenerAddress>), String> {
+        let listeners: std::io::Result<_> = self.listeners.iter().map(migration::duplicate).collect();
+        Ok((listeners.map_err(|error| format!("cannot listen: {error}"))?, self.addresses.clone()))
+    }
+}
+
 /// Imports etcd's snapshot if this member is the coordinator, or waits until that has added it. A member with data
-/// needs neither.
+/// needs neither, unless a new copy replaces it.
 ///
 /// # Errors
 /// If the flags or the directory do not fit a migration, or the import fails.
@@ -29,37 +63,85 @@ pub async fn prepare(
     settings: &MemberSettings,
     found: DirectoryState,
     source: &SourceOptions,
+    ports: &Ports,
 ) -> Result<(Config, Migration), String> {
     check_schemes(settings, source)?;
-    let identity = cluster::new_cluster(settings)?;
+    let (mut config, members) = if source.is_target() {
+        (open_for_way_back(settings, found).await?, Vec::new())
+    } else {
+        let identity = cluster::new_cluster(settings)?;
+        let config = match Replacement::load(&settings.data_path()).map_err(|error| error.to_string())? {
+            Some(replacement) => {
+                check_clients(settings, source).await?;
+                ports.relays.start();
+                replace_copy(settings, &identity, replacement).await?
+            }
+            None => open_copy(settings, found, source, &identity).await?,
+        };
+        (config, identity.members)
+    };
+
+    let quota = u64::try_from(member_config::quota_bytes(settings)).unwrap_or(u64::MAX);
+    let migration = Migration::new(source.clone(), members, quota, requires_certificates(settings), &mut config);
+    let migration = migration.map_err(|error| error.to_string())?;
+    Ok((config, migration.with_relays(ports.relays.clone()).with_restriction(restriction(settings))))
+}
+
+fn create_folder(settings: &MemberSettings) -> Result<(), String> {
+    let folder = settings.data_path().join(FOLDER);
+    let created = std::fs::create_dir_all(&folder).and_then(|()| sync_parent(&folder));
+    created.map_err(|error| format!("cannot create {}: {error}", folder.display()))
+}
+
+async fn open_for_way_back(settings: &MemberSettings, found: DirectoryState) -> Result<Config, String> {
+    if found == DirectoryState::Empty {
+        let path = settings.data_path();
+        return Err(format!("{} has no store: name the --data-dir of a member that has run", path.display()));
+    }
+    create_folder(settings)?;
+    member_config::raft_config(settings, found).await
+}
+
+async fn open_copy(
+    settings: &MemberSettings,
+    found: DirectoryState,
+    source: &SourceOptions,
+    identity: &ClusterIdentity,
+) -> Result<Config, String> {
     let path = settings.data_path();
     let is_empty = found == DirectoryState::Empty || path.join("unfinished").exists();
-    let folder = path.join(FOLDER);
-    if !is_empty && !folder.exists() {
+    if !is_empty && !path.join(FOLDER).exists() {
         return Err(format!("{} has a store that does not follow an etcd: name a new --data-dir", path.display()));
     }
     if is_empty {
         check_clients(settings, source).await?;
     }
-    let created = std::fs::create_dir_all(&folder).and_then(|()| sync_parent(&folder));
-    created.map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+    create_folder(settings)?;
 
-    let coordinator = &identity.members[0].name;
-    let mut config = if is_empty && *coordinator != settings.name {
-        join(settings, coordinator, identity.member_id).await?
-    } else {
-        if is_empty {
-            let new = MemberSettings { initial_cluster_state: "new".into(), ..settings.clone() };
-            let config = member_config::raft_config(&new, DirectoryState::Empty).await?;
-            let alone = Config { founders: Vec::new(), ..config };
-            migration::import(source, alone).await.map_err(|error| format!("cannot copy etcd: {error}"))?;
-        }
-        member_config::raft_config(settings, DirectoryState::Member).await?
-    };
-    let quota = u64::try_from(member_config::quota_bytes(settings)).unwrap_or(u64::MAX);
-    let migration =
-        Migration::new(source.clone(), identity.members, quota, requires_certificates(settings), &mut config);
-    Ok((config, migration.map_err(|error| error.to_string())?))
+    if is_empty && identity.members[0].name != settings.name {
+        return join(settings, identity, false).await;
+    }
+    if is_empty {
+        let new = MemberSettings { initial_cluster_state: "new".into(), ..settings.clone() };
+        let config = member_config::raft_config(&new, DirectoryState::Empty).await?;
+        let alone = Config { founders: Vec::new(), ..config };
+        migration::import(source, alone).await.map_err(|error| format!("cannot copy etcd: {error}"))?;
+    }
+    member_config::raft_config(settings, DirectoryState::Member).await
+}
+
+async fn replace_copy(
+    settings: &MemberSettings,
+    identity: &ClusterIdentity,
+    replacement: Replacement,
+) -> Result<Config, String> {
+    let failed = |error| format!("cannot replace the copy of etcd: {error}");
+    let reopened = member_config::raft_config(settings, DirectoryState::Member).await?;
+    let peer_urls = identity.peer_urls.iter().map(ToString::to_string).collect();
+    replacement.apply(Config { node_id: identity.member_id, peer_urls, ..reopened.clone() }).await.map_err(failed)?;
+    let config = if replacement.has_copy() { reopened } else { join(settings, identity, true).await? };
+    Replacement::remove(&settings.data_path()).map_err(failed)?;
+    Ok(config)
 }
 
 /// Checks a member with data, whose flags may have changed. After the cut-over any flags fit.
@@ -74,6 +156,9 @@ pub async fn check_restart(
     let is_unfinished = migration::is_unfinished(node);
     match source {
         None if is_unfinished => Err(UNFINISHED.into()),
+        None if migration::is_going_back(node) => Err(GONE_BACK.into()),
+        Some(source) if source.is_target() && is_unfinished => Err(UNFINISHED.into()),
+        Some(source) if source.is_target() => Ok(()),
         Some(source) if is_unfinished || node.reader().applied().is_none() => check_clients(settings, source).await,
         _ => Ok(()),
     }
@@ -100,7 +185,7 @@ pub async fn check_forced_start(
 
 /// Corrects a remedy that changes members. Before the cut-over its commands would change those of etcd.
 pub fn adapt_remedy(failure: String, source: Option<&SourceOptions>) -> String {
-    if source.is_none() || !failure.contains("etcdctl member") {
+    if source.is_none_or(SourceOptions::is_target) || !failure.contains("etcdctl member") {
         return failure;
     }
     format!("{failure}. That holds only after the cut-over. Before it etcdctl reaches etcd, so instead {START_AGAIN}")
@@ -116,7 +201,11 @@ fn requires_certificates(settings: &MemberSettings) -> bool {
 
 /// Restrictions of clients must hold before the cut-over, and etcd's clients must be able to connect after it.
 async fn check_clients(settings: &MemberSettings, source: &SourceOptions) -> Result<(), String> {
-    check_restrictions(settings)?;
+    if let Some(flag) = restriction(settings) {
+        return Err(format!(
+            "{flag} cannot restrict relayed clients: set it on etcd, and add it here after the cut-over"
+        ));
+    }
     if requires_certificates(settings) {
         migration::check_client_auth(source).await.map_err(|error| error.to_string())?;
     }
@@ -131,8 +220,8 @@ async fn check_clients(settings: &MemberSettings, source: &SourceOptions) -> Res
     Ok(())
 }
 
-/// Refuses the restrictions that the relay can neither apply nor verify in etcd.
-fn check_restrictions(settings: &MemberSettings) -> Result<(), String> {
+/// A flag whose restriction the relay can neither apply nor verify in etcd.
+fn restriction(settings: &MemberSettings) -> Option<&'static str> {
     let restricts = |allowed: &[String]| !allowed.is_empty() && !allowed.iter().any(|entry| entry == "*");
     let flags = [
         ("--client-crl-file", !settings.client_tls.crl_file.is_empty()),
@@ -144,14 +233,13 @@ fn check_restrictions(settings: &MemberSettings) -> Result<(), String> {
         ("--cors", restricts(&settings.cors)),
         ("--host-whitelist", restricts(&settings.host_whitelist)),
     ];
-    let Some((flag, _)) = flags.into_iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
-    Err(format!("{flag} cannot restrict relayed clients: set it on etcd, and add it here after the cut-over"))
+    flags.into_iter().find(|(_, is_set)| *is_set).map(|(flag, _)| flag)
 }
 
 /// The relay does not add or remove TLS. A port for TLS must not lead to an etcd without it.
 fn check_schemes(settings: &MemberSettings, source: &SourceOptions) -> Result<(), String> {
     for endpoint in source.endpoints() {
-        let etcd = Url::parse(endpoint).map_err(|why| format!("--from {endpoint}: {why}"))?;
+        let etcd = Url::parse(endpoint).map_err(|why| format!("etcd's URL {endpoint}: {why}"))?;
         let mut urls = settings.listen_client_urls.iter().chain(&settings.listen_client_http_urls);
         if let Some(url) = urls.find(|url| url.is_secure() != etcd.is_secure()) {
             return Err(format!("the clients of {url} are relayed to {etcd}: use TLS for both or for neither"));
@@ -160,12 +248,14 @@ fn check_schemes(settings: &MemberSettings, source: &SourceOptions) -> Result<()
     Ok(())
 }
 
-async fn join(settings: &MemberSettings, coordinator: &str, member: u64) -> Result<Config, String> {
+/// With `is_replacing`, members of the former copy may still know this one.
+async fn join(settings: &MemberSettings, identity: &ClusterIdentity, is_replacing: bool) -> Result<Config, String> {
+    let coordinator = &identity.members[0].name;
     let joining = MemberSettings { initial_cluster_state: "existing".into(), ..settings.clone() };
     let mut logged = String::new();
     loop {
         match member_config::raft_config(&joining, DirectoryState::Empty).await {
-            Err(why) if why != kelson_raft::already_bootstrapped(member) => {
+            Err(why) if is_replacing || why != kelson_raft::already_bootstrapped(identity.member_id) => {
                 if why != logged {
                     let message = format!("waiting until {coordinator} has copied etcd");
                     log::info(&message, &[("reason", why.as_str().into())]);

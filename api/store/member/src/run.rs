@@ -1,8 +1,10 @@
 //! From settings to a running member, and back down in order.
 
+use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use kelson_common::duration::GoDuration;
 use kelson_common::tasks::Tasks;
 use kelson_etcd::{Listener, ServerOptions, Serves};
@@ -13,6 +15,7 @@ use serde_json::Value as Json;
 
 use crate::directory::{self, DirectoryState};
 use crate::listeners::{self, ListenerAddress};
+use crate::migration::Ports;
 use crate::settings::MemberSettings;
 use crate::signals::{Signals, StopSignal};
 use crate::url::texts;
@@ -37,11 +40,11 @@ pub async fn run(mut settings: MemberSettings, source: Option<&SourceOptions>) -
     // Signals are received for as long as the process runs: one that arrives between two runs of the member must not be
     // lost.
     let mut signals = Signals::listen().map_err(|error| error.to_string())?;
+    let mut ports = None;
     loop {
-        // A member that was too far behind has received a snapshot now, and starts from it as after any restart.
-        if let Some(exit) =
-            once(&mut settings, &mut signals, source).await.map_err(|why| migration::adapt_remedy(why, source))?
-        {
+        // A member has received a snapshot or a new copy of etcd now, and starts from it as after any restart.
+        let ended = once(&mut settings, &mut signals, source, &mut ports).await;
+        if let Some(exit) = ended.map_err(|why| migration::adapt_remedy(why, source))? {
             return Ok(exit);
         }
         log::info("restarting from the state that another member has sent", &[]);
@@ -51,7 +54,7 @@ pub async fn run(mut settings: MemberSettings, source: Option<&SourceOptions>) -
 /// How a member's run ended.
 enum RunEnd {
     Signal(StopSignal),
-    /// Another member's state has come, to start from.
+    /// Another member's state or a new copy of etcd has come, to start from.
     Replaced,
     Removed,
     Failed(String),
@@ -66,19 +69,32 @@ struct StartedMember {
     migration: Option<Migration>,
 }
 
-async fn start(settings: &mut MemberSettings, source: Option<&SourceOptions>) -> Result<StartedMember, String> {
+async fn start(
+    settings: &mut MemberSettings,
+    source: Option<&SourceOptions>,
+    ports: &mut Option<Ports>,
+) -> Result<StartedMember, String> {
     let found = directory::prepare(settings)?;
     log_directory(settings, found);
     if found == DirectoryState::Empty {
         discovery::complete(settings).await?;
     }
-    let (listeners, addresses) = listeners::bind(settings)?;
+    if let Some(source) = source.filter(|_| ports.is_none()) {
+        *ports = Some(Ports::bind(settings, source)?);
+    }
+    let ports = ports.as_ref();
+    let (listeners, addresses) = match ports {
+        Some(ports) => ports.lend()?,
+        None => listeners::bind(settings)?,
+    };
     let mut options = member_config::server_options(settings)?;
     let peers = listeners.iter().filter(|listener| listener.serves == Serves::Peers);
     let peers = peers.map(|listener| &listener.socket);
     let configured = async {
-        match source {
-            Some(source) => migration::prepare(settings, found, source).await.map(|(config, run)| (config, Some(run))),
+        match source.zip(ports) {
+            Some((source, ports)) => {
+                migration::prepare(settings, found, source, ports).await.map(|(config, run)| (config, Some(run)))
+            }
             None => member_config::raft_config(settings, found).await.map(|config| (config, None)),
         }
     };
@@ -104,10 +120,11 @@ async fn once(
     settings: &mut MemberSettings,
     signals: &mut Signals,
     source: Option<&SourceOptions>,
+    ports: &mut Option<Ports>,
 ) -> Result<Option<Exit>, String> {
     let watchdog = tokio::spawn(end_blocked_start(Signals::listen().map_err(|error| error.to_string())?));
     let started = tokio::select! {
-        started = start(settings, source) => started,
+        started = start(settings, source, ports) => started,
         asked = signals.next() => {
             // The data on disk is consistent at any moment.
             log_signal(asked);
@@ -117,6 +134,7 @@ async fn once(
     watchdog.abort();
     let StartedMember { node, listeners, addresses, options, migration } = started?;
     let mut tasks = Tasks::default();
+    let has_new_copy = migration.as_ref().map_or_else(|| pending().boxed(), Migration::replaced);
     match migration {
         Some(migration) => tasks.start("server", migration.serve(node.clone(), listeners, options, tasks.token())),
         None => tasks.start("server", kelson_etcd::serve_all(node.clone(), listeners, options, tasks.token())),
@@ -137,6 +155,7 @@ async fn once(
     };
     let mut ended = tokio::select! {
         ended = running => ended,
+        () = has_new_copy => RunEnd::Replaced,
         asked = signals.next() => RunEnd::Signal(asked),
         failure = tasks.failed() => RunEnd::Failed(format!("{failure:#}")),
     };

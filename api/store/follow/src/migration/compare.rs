@@ -29,17 +29,26 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// Time in which a member must have hashed its store.
 const HASH_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Compares all keys and returns their number. Each page has the newest revision of the copy, so the caller must also
-/// compare the keys that change meanwhile.
-pub(super) async fn all_keys(source: &Source, reader: &Reader) -> Result<u64> {
+/// Compares all keys and returns their number. Each page has the revision that `at` returns then, 0 for the newest one
+/// of `reader`. So the caller must also check the keys that change meanwhile.
+pub(super) async fn all_keys(source: &Source, reader: &Reader, at: &(dyn Fn() -> i64 + Sync)) -> Result<u64> {
     let mut start = ZERO;
     let mut compared = 0;
     let mut attempts = 0;
     loop {
         let rest = KeyRange { start: start.clone(), end: ZERO };
-        let request = RangeRequest { limit: PAGE_KEYS, ..RangeRequest::whole(rest, 0) };
+        let wanted = at();
+        let request = RangeRequest { limit: PAGE_KEYS, ..RangeRequest::whole(rest, wanted) };
         let reader = reader.clone();
-        let (revision, page) = spawn_blocking(move || reader.range(&request)).await??;
+        let (newest, page) = match spawn_blocking(move || reader.range(&request)).await? {
+            Err(kelson_engine::Error::Compacted) if attempts < ATTEMPTS => {
+                attempts += 1;
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            read => read?,
+        };
+        let revision = if wanted == 0 { newest } else { wanted };
         // etcd counts all keys of a range, so each range ends with its page.
         let next = page.kvs.last().filter(|_| page.more).map(|last| Bytes::from([&last.key[..], &[0]].concat()));
         let range_end = next.clone().unwrap_or(ZERO);

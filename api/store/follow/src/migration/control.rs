@@ -1,21 +1,26 @@
-//! The socket for the commands `status` and `cut-over`. It is in the data directory, so only its owner has access.
+//! The socket for the subcommands of `kelson migrate`. It is in the data directory, so only its owner has access.
 //! A connection carries one request and one response in JSON.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::Duration;
 
+use kelson_common::file::sync_parent;
 use kelson_common::shell_words::quote_path;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
+use tokio::task::spawn_blocking;
 
 use super::journal::FOLDER;
 use crate::error::{Error, Result};
 
+/// The snapshot of the way back in [`FOLDER`], until the command has moved it.
+pub(super) const BACK_SNAPSHOT: &str = "back.db";
 const MAX_MESSAGE_BYTES: u64 = 8 << 20;
 /// Time between two checks of whether a command still waits.
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -24,6 +29,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) enum Request {
     Status,
     CutOver(CutOver),
+    PrepareBack,
+    GoBack(GoBack),
 }
 
 /// The request for a cut-over.
@@ -60,6 +67,77 @@ impl CutOver {
     }
 }
 
+/// The request for the last step of the way back.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct GoBack {
+    /// It gives up if the writes are stopped for this time without a commit.
+    pub max_pause: Duration,
+    /// Time in which etcd must answer and catch up.
+    pub timeout: Duration,
+    /// Accepts members that restrict their clients in a way that a relay cannot.
+    pub ignores_settings: bool,
+}
+
+impl Default for GoBack {
+    fn default() -> GoBack {
+        GoBack { max_pause: Duration::from_secs(2), timeout: Duration::from_secs(600), ignores_settings: false }
+    }
+}
+
+impl GoBack {
+    /// Makes all members relay to etcd. The member in `data_dir` must be that of [`prepare_back`].
+    ///
+    /// # Errors
+    /// The text says which side serves, if that is known.
+    pub async fn run(self, data_dir: &Path) -> Result<CutOverReport> {
+        call(data_dir, Request::GoBack(self)).await
+    }
+}
+
+/// Begins the way back, or begins it anew. Writes the `snapshot` from which etcd must be restored, and returns its
+/// revision. The member in `data_dir` then waits for that etcd, and repeats all later changes in it.
+///
+/// # Errors
+/// If the member does not serve, or the file cannot be written.
+pub async fn prepare_back(data_dir: &Path, snapshot: &Path) -> Result<i64> {
+    if fs::metadata(snapshot).is_ok_and(|found| !found.is_file()) {
+        return Err(Error::Failed(format!("{} is not a regular file: name a new file", snapshot.display())));
+    }
+    let unwritable = Error::at("cannot write", snapshot);
+    let folder = snapshot.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let mut part = NamedTempFile::new_in(folder).map_err(unwritable)?;
+    let revision = call(data_dir, Request::PrepareBack).await?;
+
+    let written = data_dir.join(FOLDER).join(BACK_SNAPSHOT);
+    let target = snapshot.to_owned();
+    let deliver = move || {
+        if fs::rename(&written, &target).is_err() {
+            io::copy(&mut File::open(&written)?, &mut part)?;
+            part.as_file().sync_all()?;
+            part.persist(&target)?;
+            fs::remove_file(&written)?;
+        }
+        sync_parent(&target)
+    };
+    spawn_blocking(deliver).await?.map_err(unwritable)?;
+    Ok(revision)
+}
+
+/// The way back, on the member that has prepared it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct BackStatus {
+    /// `waiting` for etcd, `replaying`, or `failed` until the way back is prepared again.
+    pub state: String,
+    /// The last revision that was repeated in etcd.
+    pub etcd_revision: Option<i64>,
+    /// Why etcd does not advance.
+    pub error: Option<String>,
+}
+
 pub(super) type Response<T> = std::result::Result<T, String>;
 
 /// A migration as one member sees it. Only the coordinator knows etcd's revision and the lag.
@@ -67,7 +145,7 @@ pub(super) type Response<T> = std::result::Result<T, String>;
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct MigrationStatus {
-    /// `following`, `switching` or `serving`.
+    /// `following`, `switching`, `serving`, or `relaying` after the way back.
     pub phase: String,
     /// The name of the member that copies.
     pub coordinator: String,
@@ -84,26 +162,35 @@ pub struct MigrationStatus {
     /// Whether the member checks clients, settings and keys of v2 before a cut-over. Earlier releases do not.
     #[serde(default)]
     pub has_preflight: bool,
+    /// The number of attempts to copy etcd again, after it had compacted changes that the copy lacked.
+    #[serde(default)]
+    pub copies: u32,
+    /// Whether the members wait for such a copy.
+    #[serde(default)]
+    pub is_copying: bool,
+    #[serde(default)]
+    pub back: Option<BackStatus>,
 }
 
 impl MigrationStatus {
-    /// Whether the copy differs from etcd or does not advance.
+    /// Whether the copy differs from etcd or does not advance, or the way back has failed.
     pub fn has_failed(&self) -> bool {
-        self.error.is_some() && self.phase != "serving"
+        let back_has_failed = self.back.as_ref().is_some_and(|back| back.state == "failed");
+        back_has_failed || (self.error.is_some() && self.phase != "serving")
     }
 }
 
-/// The result of a cut-over.
+/// The result of a cut-over, or of the way back.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct CutOverReport {
-    /// etcd's last revision.
+    /// The last revision of the side that has stopped.
     pub revision: i64,
     pub compared_keys: u64,
     /// The time in which neither side took writes. Clients also need time to connect again.
     pub pause_seconds: f64,
-    /// Set if etcd may still answer reads.
+    /// Set if etcd may still answer reads, or a member does not relay yet.
     pub warning: Option<String>,
     /// What the checks before the pause could not rule out.
     #[serde(default)]
@@ -132,7 +219,8 @@ pub async fn cut_over(
 }
 
 async fn call<T: DeserializeOwned>(data_dir: &Path, request: Request) -> Result<T> {
-    let absent = Error::at("`kelson migrate --follow` does not run, or still copies its snapshot, in", data_dir);
+    let absent =
+        Error::at("`kelson migrate` with --follow or --to does not run, or still copies its snapshot, in", data_dir);
     let folder = File::open(data_dir.join(FOLDER)).map_err(absent)?;
     let mut stream = UnixStream::connect(socket_path(&folder)).await.map_err(absent)?;
     send(&mut stream, &request).await.map_err(absent)?;
@@ -154,7 +242,7 @@ pub(super) fn command_line(subcommand: &str, data_dir: &Path) -> String {
 pub(super) fn listen(data_dir: &Path) -> Result<UnixListener> {
     let bound = File::open(data_dir.join(FOLDER)).and_then(|folder| {
         // An earlier run leaves its socket behind.
-        let _ = std::fs::remove_file(socket_path(&folder));
+        let _ = fs::remove_file(socket_path(&folder));
         UnixListener::bind(socket_path(&folder))
     });
     bound.map_err(Error::at("cannot create a socket in", data_dir))

@@ -21,7 +21,7 @@ use super::phase::{self, Phase};
 use super::preflight::Preflight;
 use super::progress::{Progress, START_AGAIN};
 use super::replica::{Replica, settle};
-use super::{compare, fence};
+use super::{compare, fence, recopy};
 use crate::change::Change;
 use crate::error::{Error, Result};
 use crate::feed::{Feed, ends_round};
@@ -53,6 +53,8 @@ pub(super) struct Coordinator {
     /// Whether etcd may have a fence of this run.
     pub has_fenced: bool,
     pub progress: Arc<Mutex<Progress>>,
+    /// Cancelled when a new copy waits for the next start of the member.
+    pub replaced: CancellationToken,
 }
 
 /// How a cut-over has ended the copying on one connection.
@@ -96,6 +98,14 @@ impl Coordinator {
                 Ok(CutOverEnd::Failed) => continue,
                 Err(error) => error,
             };
+            let source = self.progress.lock().source.clone();
+            if let (Error::Diverged(_), Some(source)) = (&error, source)
+                && self.is_overtaken(&source).await
+            {
+                // The next session copies etcd again.
+                sleep(ROUND_PAUSE).await;
+                continue;
+            }
             self.record_divergence(&error);
             let text = describe(&error);
             if self.progress.lock().failure.replace(text.clone()).as_ref() != Some(&text) {
@@ -127,6 +137,13 @@ impl Coordinator {
         fence::remove(&source, self.journal.owner).await?;
         settle(&self.node).await?;
         Phase::Following.enter(&self.node).await?;
+        if self.is_overtaken(&source).await {
+            let error = tokio::select! {
+                error = self.copy_again(&source) => error,
+                () = refuse_all(requests) => Error::Failed("the member stops".into()),
+            };
+            return Err(error);
+        }
 
         let replica = Replica::new(self.node.clone());
         let feed = Feed::open(source.clone(), replica.position(self.journal.auth), &self.data_dir).await?;
@@ -173,6 +190,43 @@ impl Coordinator {
         }
     }
 
+    /// Whether etcd has compacted changes that the copy lacks. A compaction at the next revision counts too: before
+    /// etcd 3.4.34 and 3.5.16 it removes the deletions of that revision.
+    async fn is_overtaken(&self, source: &Source) -> bool {
+        source.has_compacted(self.node.reader().revision()).await
+    }
+
+    /// Makes a new copy, and has the member start from it. Returns only after a failure.
+    async fn copy_again(&mut self, source: &Source) -> Error {
+        if let Err(error) = self.stage_copy(source).await {
+            return Error::Failed(format!("{}, and a new copy has failed: {error}", recopy::OVERTAKEN));
+        }
+        self.replaced.cancel();
+        std::future::pending().await
+    }
+
+    async fn stage_copy(&mut self, source: &Source) -> Result<()> {
+        let pause = recopy::pause(self.journal.copies);
+        let plan = format!("{}: etcd is copied again after a pause of {} s", recopy::OVERTAKEN, pause.as_secs());
+        tracing::warn!("{plan}");
+        {
+            let mut progress = self.progress.lock();
+            progress.is_copying = true;
+            progress.divergence = None;
+            // The reason of a failed attempt stays visible during the pause.
+            progress.failure.take_if(|failure| !failure.starts_with(recopy::OVERTAKEN));
+            progress.failure.get_or_insert(plan);
+        }
+        sleep(pause).await;
+
+        // An attempt that ends the process counts too.
+        self.save(Journal { copies: recopy::count_attempt(self.journal.copies), ..self.journal })?;
+        self.progress.lock().copies = self.journal.copies.total;
+        self.progress.lock().failure = Some(format!("{}: etcd is being copied again", recopy::OVERTAKEN));
+        fence::expect_alarms(source, None).await?;
+        recopy::stage(source, &self.data_dir, self.journal).await
+    }
+
     /// Copies all that etcd has now, and returns the time that this took.
     async fn round(&mut self, session: &mut Session) -> Result<Duration> {
         let begun = Instant::now();
@@ -204,6 +258,7 @@ impl Coordinator {
         let mut progress = self.progress.lock();
         progress.synced = Some(begun);
         progress.failure = None;
+        progress.is_copying = false;
         Ok(begun.elapsed())
     }
 
@@ -299,7 +354,7 @@ impl Coordinator {
         let source = session.source.clone();
         let comparison = tokio::spawn(async move {
             compare::members(&node, &*dial).await?;
-            compare::all_keys(&source, node.reader()).await
+            compare::all_keys(&source, node.reader(), &|| 0).await
         });
         self.copy_during(session, comparison).await
     }
@@ -361,7 +416,7 @@ impl Coordinator {
             notes: Vec::new(),
         };
         settle(&self.node).await?;
-        if Phase::of(self.node.reader()) == Phase::Serving {
+        if !Phase::of(self.node.reader()).is_before_cut_over() {
             return Ok(report(None));
         }
 
@@ -426,6 +481,13 @@ impl Coordinator {
         };
         self.progress.lock().is_undecided = self.journal.commit.is_none();
         saved
+    }
+}
+
+/// A request must not wait for the end of a copy, and then take effect unattended.
+async fn refuse_all(requests: &mut mpsc::Receiver<CutOverRequest>) {
+    while let Some((_, response)) = requests.recv().await {
+        let _ = response.send(Err(format!("no cut-over was begun: {}, so wait for the new copy", recopy::OVERTAKEN)));
     }
 }
 

@@ -25,6 +25,18 @@ pub(super) struct Journal {
     /// Whether a difference from etcd was found since the last comparison of all keys.
     #[serde(default)]
     pub has_diverged: bool,
+    #[serde(default)]
+    pub copies: Copies,
+}
+
+/// The attempts to copy etcd again.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Copies {
+    pub total: u32,
+    /// Those that have followed each other closely.
+    pub recent: u32,
+    /// The start or the end of the last one, in milliseconds since 1970.
+    pub time_ms: i64,
 }
 
 /// The decision for a cut-over.

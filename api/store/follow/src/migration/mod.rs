@@ -16,9 +16,12 @@
 //! - At the commit, a quorum has every write that etcd has acknowledged, at the same revision.
 //! - Before the commit only the coordinator changes the copy: no lease expires, and nothing is compacted.
 //! - Steps 2 to 5 read no key that has not changed since step 1.
+//!
+//! `recopy` replaces a copy that a compaction has overtaken, and `back` has the way back to etcd.
 
+mod back;
+mod clients;
 mod compare;
-mod connection;
 mod control;
 mod coordinator;
 mod discovery;
@@ -31,6 +34,7 @@ mod peers;
 mod phase;
 mod preflight;
 mod progress;
+mod recopy;
 mod relay;
 mod replica;
 mod serve;
@@ -38,11 +42,13 @@ mod tls;
 mod users;
 mod v2;
 
-pub use control::{CutOver, CutOverReport, MigrationStatus, cut_over, status};
+pub use control::{BackStatus, CutOver, CutOverReport, GoBack, MigrationStatus, cut_over, prepare_back, status};
 pub use import::import;
 pub use journal::FOLDER;
-pub use phase::is_unfinished;
+pub use phase::{is_going_back, is_unfinished};
 pub use progress::START_AGAIN;
+pub use recopy::Replacement;
+pub use relay::{Relays, duplicate};
 pub use serve::Migration;
 pub use tls::{check_client_auth, check_handshake};
 pub use v2::{check_stored_v2_keys, check_v2_keys};

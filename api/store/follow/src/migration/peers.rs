@@ -8,7 +8,7 @@ use kelson_raft::{Dial, Member};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::connection;
+use crate::connection;
 use crate::error::{Error, Result};
 
 /// Whether the copy advances.
@@ -17,6 +17,10 @@ pub(super) const HEALTH: &str = "/migration/health";
 pub(super) const SETTINGS: &str = "/migration/settings";
 /// The connections of etcd on the member's machine.
 pub(super) const CLIENTS: &str = "/migration/clients";
+/// The etcd that the member would relay to after the way back.
+pub(super) const TARGET: &str = "/migration/target";
+/// What the member does with its clients.
+pub(super) const ACTIVITY: &str = "/migration/activity";
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -7,6 +7,7 @@ use kelson_engine::{Command, Reader};
 use kelson_raft::Node;
 use tokio::task::spawn_blocking;
 
+use super::back::decision;
 use super::journal::Journal;
 use crate::error::Result;
 
@@ -20,16 +21,39 @@ pub(super) enum Phase {
     /// Connections wait.
     Switching = 2,
     Serving,
+    /// Connections wait for the end of the way back's pause.
+    Returning,
+    /// Connections are relayed to etcd for good.
+    Relaying,
 }
 
 impl Phase {
     pub fn of(reader: &Reader) -> Phase {
         let stored = reader.lease(PHASE_LEASE).map(|lease| lease.remaining - lease.ttl);
         let mut phases = [Phase::Following, Phase::Switching].into_iter();
-        phases.find(|phase| stored == Some(*phase as i64)).unwrap_or(Phase::Serving)
+        match phases.find(|phase| stored == Some(*phase as i64)) {
+            Some(phase) => phase,
+            None if decision::is_committed(reader) => Phase::Relaying,
+            None if decision::is_paused(reader) => Phase::Returning,
+            None => Phase::Serving,
+        }
     }
 
-    /// Makes this the phase of the cluster.
+    pub fn is_before_cut_over(self) -> bool {
+        matches!(self, Phase::Following | Phase::Switching)
+    }
+
+    /// The name in a status.
+    pub fn name(self) -> &'static str {
+        match self {
+            Phase::Following => "following",
+            Phase::Switching | Phase::Returning => "switching",
+            Phase::Serving => "serving",
+            Phase::Relaying => "relaying",
+        }
+    }
+
+    /// Makes this the phase of the cluster. The way back has its own [`decision`].
     pub async fn enter(self, node: &Node) -> Result<()> {
         let before = Phase::of(node.reader());
         if before == self {
@@ -56,5 +80,11 @@ pub(super) async fn persist(node: &Node) -> Result<()> {
 
 /// Whether the member is part of a migration before its cut-over. It must not serve as an ordinary member.
 pub fn is_unfinished(node: &Node) -> bool {
-    Phase::of(node.reader()) != Phase::Serving || node.data_dir().is_some_and(|path| Journal::path(path).exists())
+    let has_journal = node.data_dir().is_some_and(|path| Journal::path(path).exists());
+    Phase::of(node.reader()).is_before_cut_over() || has_journal
+}
+
+/// Whether the cluster goes back to etcd, or has done so. The member must not serve as an ordinary one.
+pub fn is_going_back(node: &Node) -> bool {
+    matches!(Phase::of(node.reader()), Phase::Returning | Phase::Relaying)
 }

@@ -28,6 +28,10 @@ pub(super) struct Progress {
     pub warning: Option<String>,
     /// Whether this member has a journal without a commit. A new import has no phase yet.
     pub is_undecided: bool,
+    /// The number of attempts to copy etcd again.
+    pub copies: u32,
+    /// Whether the copy waits for a new one.
+    pub is_copying: bool,
 }
 
 impl Progress {
@@ -37,6 +41,7 @@ impl Progress {
             started: Some(Instant::now()),
             divergence: journal.has_diverged.then(|| format!("the copy has diverged from etcd: {START_AGAIN}")),
             is_undecided: journal.commit.is_none(),
+            copies: journal.copies.total,
             ..Progress::default()
         }
     }

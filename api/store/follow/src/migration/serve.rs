@@ -1,24 +1,27 @@
-//! The servers of a member during a migration: the relay before the cut-over, and etcd's API on the same sockets after.
+//! A member during a migration: its servers, its coordinator and its commands.
 
-use std::future::pending;
 use std::io;
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::pin::pin;
-use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
-use kelson_etcd::{AutoCompaction, Listener, ServerOptions, Serves, Socket, serve_all, serve_extended};
-use kelson_raft::{Clock, Config, Data, Dial, Member, Node};
+use kelson_etcd::{Listener, ServerOptions};
+use kelson_raft::{Config, Data, Member, Node};
 use parking_lot::Mutex;
-use tokio::net::{TcpListener, UnixListener, UnixStream};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use serde::Serialize;
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::back::members::Target;
+use super::back::{WayBack, decision};
+use super::clients::{LeaseClock, Servers};
 use super::control::{self, CutOver, CutOverReport, MigrationStatus, Request, Response};
 use super::coordinator::{Coordinator, CutOverRequest};
 use super::journal::Journal;
@@ -26,42 +29,36 @@ use super::monitor::Monitor;
 use super::phase::{self, Phase};
 use super::preflight::{Preflight, Settings};
 use super::progress::Progress;
-use super::relay::{Upstream, relay};
+use super::recopy::ClusterDial;
+use super::relay::Relays;
 use crate::error::{Error, Result};
 use crate::source::SourceOptions;
 
-/// Time between two looks at the phase. It adds to the pause of a cut-over.
-const PHASE_INTERVAL: Duration = Duration::from_millis(5);
+/// Time between two checks of whether the cut-over is complete.
+const CLEAN_UP_INTERVAL: Duration = Duration::from_millis(20);
 /// Most commands that are answered at the same time.
 const MAX_COMMANDS: usize = 16;
 /// Time in which a command must send its request, and etcd its revision for a status.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The clock of leases. It stands until the cut-over, because only etcd decides when a lease ends before that.
-#[derive(Default)]
-struct LeaseClock(OnceLock<Instant>);
-
-impl Clock for LeaseClock {
-    fn now_ms(&self) -> u64 {
-        self.0.get().map_or(0, |started| started.elapsed().as_millis() as u64)
-    }
-}
-
 /// One run of a member that takes part in a migration.
 pub struct Migration {
     source: SourceOptions,
-    upstream: Arc<Upstream>,
+    requires_certificates: bool,
+    restriction: Option<String>,
+    relays: Option<Relays>,
     members: Vec<Member>,
     quota_bytes: u64,
     data_dir: PathBuf,
-    dial: Arc<dyn Dial>,
+    dial: Arc<ClusterDial>,
     clock: Arc<LeaseClock>,
+    replaced: CancellationToken,
 }
 
 impl Migration {
-    /// Prepares `config` for the migration. The first of `members` is the coordinator. A copy that exceeds
-    /// `quota_bytes` gets no cut-over. With `requires_certificates`, clients are relayed only to members of etcd that
-    /// require them too.
+    /// Prepares `config` for the migration. The first of `members` is the coordinator; a member that only goes back
+    /// has none. A copy that exceeds `quota_bytes` gets no cut-over. With `requires_certificates`, clients are relayed
+    /// only to members of etcd that require them too.
     ///
     /// # Errors
     /// If `config` has no directory or cannot reach other members.
@@ -77,29 +74,67 @@ impl Migration {
         };
         let clock = Arc::new(LeaseClock::default());
         config.clock = clock.clone();
-        let upstream = Arc::new(Upstream::new(source.remote.clone(), requires_certificates));
-        Ok(Migration { source, upstream, members, quota_bytes, data_dir, dial, clock })
+        let dial = Arc::new(ClusterDial::new(dial));
+        config.dial = Some(dial.clone());
+        Ok(Migration {
+            source,
+            requires_certificates,
+            restriction: None,
+            relays: None,
+            members,
+            quota_bytes,
+            data_dir,
+            dial,
+            clock,
+            replaced: CancellationToken::new(),
+        })
+    }
+
+    /// Uses relays that go on between two runs, instead of its own.
+    pub fn with_relays(self, relays: Relays) -> Migration {
+        Migration { relays: Some(relays), ..self }
+    }
+
+    /// Names a flag that restricts the member's clients, and that would not hold for relayed ones.
+    pub fn with_restriction(self, flag: Option<&str>) -> Migration {
+        Migration { restriction: flag.map(Into::into), ..self }
+    }
+
+    /// Ends when a [`Replacement`](super::Replacement) waits. The caller then stops the member, and starts it again.
+    pub fn replaced(&self) -> BoxFuture<'static, ()> {
+        Box::pin(self.replaced.clone().cancelled_owned())
     }
 
     fn monitor(&self, node: &Node, options: &ServerOptions, journal: Option<Journal>) -> Monitor {
         let preflight = Preflight {
             node: node.clone(),
-            dial: self.dial.clone(),
+            dial: self.dial.inner.clone(),
             options: self.source.clone(),
-            settings: Settings::new(options, self.quota_bytes, self.upstream.requires_certificates),
+            settings: Settings::new(options, self.quota_bytes, self.requires_certificates),
             surveying: Default::default(),
         };
-        let progress = journal.map(Progress::of).unwrap_or_default();
-        Monitor { preflight: Arc::new(preflight), progress: Arc::new(Mutex::new(progress)) }
+        let target = Target {
+            options: self.source.clone(),
+            requires_certificates: self.requires_certificates,
+            restriction: self.restriction.clone(),
+        };
+        Monitor {
+            preflight: Arc::new(preflight),
+            progress: Arc::new(Mutex::new(journal.map(Progress::of).unwrap_or_default())),
+            cluster: node.status().cluster_id,
+            target,
+            activity: Mutex::default(),
+            has_gone_back: AtomicBool::new(false),
+        }
     }
 
-    /// Takes the place of [`serve_all`].
+    /// Takes the place of [`kelson_etcd::serve_all`].
     ///
     /// # Errors
-    /// As [`serve_all`], and if the files of the migration are unusable.
+    /// As that function, and if the files of the migration are unusable.
     #[inline(never)]
     pub fn serve(
-        self,
+        mut self,
         node: Node,
         listeners: Vec<Listener>,
         options: ServerOptions,
@@ -108,9 +143,17 @@ impl Migration {
         Box::pin(async move {
             let commands = control::listen(&self.data_dir)?;
             let journal = Journal::load(&self.data_dir)?;
+            let relays = match self.relays.take() {
+                Some(relays) => relays,
+                None => Relays::new(&self.source, self.requires_certificates, &listeners, options.max_connections)
+                    .map_err(kelson_etcd::Error::Accept)?,
+            };
             let monitor = Arc::new(self.monitor(&node, &options, journal));
-            let _polling = self.members.first().filter(|_| journal.is_none()).map(|coordinator| {
-                AbortOnDropHandle::new(tokio::spawn(monitor.clone().poll_coordinator(coordinator.clone())))
+            self.dial.restrict_to(monitor.phase().is_before_cut_over().then_some(monitor.cluster));
+            let polling = self.members.first().filter(|_| journal.is_none()).map(|coordinator| {
+                let poll =
+                    monitor.clone().poll_coordinator(coordinator.clone(), self.data_dir.clone(), self.replaced.clone());
+                AbortOnDropHandle::new(tokio::spawn(poll))
             });
             let (requests, received) = mpsc::channel(1);
             let stop_coordinator = stop.child_token();
@@ -126,6 +169,7 @@ impl Migration {
                     journal,
                     has_fenced: false,
                     progress: monitor.progress.clone(),
+                    replaced: self.replaced.clone(),
                 };
                 let run = coordinator.run(received, stop_coordinator.clone());
                 AbortOnDropHandle::new(tokio::spawn(async move {
@@ -134,16 +178,29 @@ impl Migration {
                 }))
             });
 
-            // A relayed connection has two sockets.
-            let max_relayed = options.max_connections.div_ceil(2);
-            let permits = Arc::new(Semaphore::new(max_relayed));
-            let member = MigratingMember { migration: self, node, monitor, requests, permits, max_relayed };
+            let back = WayBack::new(&node, &self.source, &self.dial.inner, &self.data_dir, self.quota_bytes);
+            let member = MigratingMember { migration: self, node, monitor, requests, relays, back: Arc::new(back) };
+            let servers = Servers {
+                node: &member.node,
+                monitor: &member.monitor,
+                relays: &member.relays,
+                clock: &member.migration.clock,
+                back: &member.back,
+            };
             let mut clean_up = pin!(member.clean_up(coordinator));
             let served = tokio::select! {
-                served = member.serve(listeners, options, stop) => served,
+                served = servers.run(listeners, options, stop) => served,
                 Err(error) = &mut clean_up => Err(error),
                 () = member.answer_all(commands) => Ok(()),
+                () = decision::end_abandoned_pauses(&member.node) => Ok(()),
             };
+            // The next run opens the same files, so no task may keep the node.
+            member.relays.release_node();
+            member.back.end();
+            if let Some(polling) = polling {
+                polling.abort();
+                let _ = polling.await;
+            }
             // The coordinator may have a fence to remove.
             stop_coordinator.cancel();
             let _ = ended.await;
@@ -157,73 +214,24 @@ struct MigratingMember {
     node: Node,
     monitor: Arc<Monitor>,
     requests: mpsc::Sender<CutOverRequest>,
-    permits: Arc<Semaphore>,
-    max_relayed: usize,
+    relays: Relays,
+    back: Arc<WayBack>,
 }
 
 impl MigratingMember {
-    async fn wait_for(&self, is_wanted: fn(Phase) -> bool) {
-        while !is_wanted(self.monitor.phase()) {
-            sleep(PHASE_INTERVAL).await;
-        }
-    }
-
-    async fn serve(&self, listeners: Vec<Listener>, mut options: ServerOptions, stop: CancellationToken) -> Result<()> {
-        if self.monitor.phase() == Phase::Serving {
-            self.migration.clock.0.get_or_init(Instant::now);
-            return Ok(serve_all(self.node.clone(), listeners, options, stop).await?);
-        }
-        // The cut-over compares the members before its pause.
-        options.corruption.start = false;
-        let passive =
-            ServerOptions { auto_compaction: AutoCompaction::Off, corruption: Default::default(), ..options.clone() };
-        let (peers, others): (Vec<_>, Vec<_>) =
-            listeners.into_iter().partition(|listener| listener.serves == Serves::Peers);
-        let metrics = others.iter().filter(|listener| listener.serves == Serves::Metrics).map(duplicate);
-        let metrics = metrics.collect::<io::Result<Vec<_>>>().map_err(kelson_etcd::Error::Accept)?;
-
-        let before_cut_over = stop.child_token();
-        let clients = async {
-            if stop.run_until_cancelled(self.relay(&others)).await.is_none() {
-                return Ok(());
-            }
-            before_cut_over.cancel();
-            self.migration.clock.0.get_or_init(Instant::now);
-            tracing::info!(revision = self.node.reader().revision(), "serving in etcd's place");
-            serve_all(self.node.clone(), others, options, stop.clone()).await
-        };
-        tokio::try_join!(
-            serve_extended(self.node.clone(), peers, passive.clone(), self.monitor.clone(), stop.child_token()),
-            serve_extended(self.node.clone(), metrics, passive, self.monitor.clone(), before_cut_over.clone()),
-            clients
-        )?;
-        Ok(())
-    }
-
-    /// Relays until the members serve. While they switch, new connections wait in the backlog of their socket: a
-    /// refused client of gRPC would pause for a second.
-    async fn relay(&self, listeners: &[Listener]) {
-        while self.monitor.phase() != Phase::Serving {
-            let mut relays = Vec::new();
-            for listener in listeners.iter().filter(|listener| listener.serves != Serves::Metrics) {
-                relays.push(relay(&listener.socket, &self.migration.upstream, &self.node, &self.permits));
-            }
-            tokio::select! {
-                biased;
-                () = self.wait_for(|phase| phase != Phase::Following) => {}
-                _ = async { tokio::join!(join_all(relays), pending::<()>()) } => {}
-            }
-            self.wait_for(|phase| phase != Phase::Switching).await;
-        }
-    }
-
     /// After the cut-over, makes the data directory that of an ordinary member.
     async fn clean_up(&self, coordinator: Option<AbortOnDropHandle<()>>) -> Result<()> {
         let has_journal = coordinator.is_some();
         if let Some(coordinator) = coordinator {
             coordinator.await?;
         }
-        self.wait_for(|phase| phase == Phase::Serving).await;
+        while self.monitor.phase().is_before_cut_over() {
+            sleep(CLEAN_UP_INTERVAL).await;
+        }
+        self.migration.dial.restrict_to(None);
+        if self.migration.source.is_target() {
+            return Ok(());
+        }
         phase::persist(&self.node).await?;
         // The member serves by now, which this failure must not end.
         if has_journal && let Err(error) = Journal::remove(&self.migration.data_dir) {
@@ -232,7 +240,9 @@ impl MigratingMember {
             self.monitor.progress.lock().warning.get_or_insert(warning);
             return Ok(());
         }
-        tracing::info!("the migration is complete: `kelson store` can start this member from now on");
+        if self.monitor.phase() == Phase::Serving {
+            tracing::info!("the migration is complete: `kelson store` can start this member from now on");
+        }
         Ok(())
     }
 
@@ -251,13 +261,9 @@ impl MigratingMember {
     async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
         match timeout(COMMAND_TIMEOUT, control::receive(&mut stream)).await?? {
             Request::Status => control::send(&mut stream, &Response::Ok(self.status().await)).await,
-            Request::CutOver(request) => tokio::select! {
-                response = self.cut_over(request) => control::send(&mut stream, &response).await,
-                () = control::closed(&mut stream) => {
-                    tracing::info!("the command has ended: its cut-over goes on only if etcd's writes are stopped");
-                    Ok(())
-                }
-            },
+            Request::CutOver(request) => respond(&mut stream, self.cut_over(request)).await,
+            Request::PrepareBack => respond(&mut stream, self.back.prepare(self.monitor.phase())).await,
+            Request::GoBack(request) => respond(&mut stream, self.back.run(self.monitor.phase(), request)).await,
         }
     }
 
@@ -267,7 +273,10 @@ impl MigratingMember {
 
     async fn cut_over(&self, request: CutOver) -> Response<CutOverReport> {
         const COMPLETE: &str = "the cut-over is complete already";
-        if self.monitor.phase() == Phase::Serving {
+        if self.monitor.phase() == Phase::Relaying {
+            return Err("these members have gone back to etcd: a new move needs new data directories".into());
+        }
+        if !self.monitor.phase().is_before_cut_over() {
             return Err(COMPLETE.into());
         }
         if self.requests.is_closed() {
@@ -280,34 +289,39 @@ impl MigratingMember {
 
     async fn status(&self) -> MigrationStatus {
         let phase = self.monitor.phase();
-        let Progress { source, synced, warning, .. } = self.monitor.progress.lock().clone();
+        let Progress { source, synced, warning, copies, is_copying, .. } = self.monitor.progress.lock().clone();
         let revision = self.node.reader().revision();
-        let etcd_revision = match source.filter(|_| phase != Phase::Serving) {
+        let etcd_revision = match source.filter(|_| phase.is_before_cut_over()) {
             Some(source) => timeout(COMMAND_TIMEOUT, source.revision()).await.ok().and_then(Result::ok),
             None => None,
         };
+        let present = self.node.members();
+        let back = self.back.status();
         MigrationStatus {
-            phase: format!("{phase:?}").to_lowercase(),
+            phase: phase.name().into(),
             coordinator: self.coordinator().into(),
             revision,
             etcd_revision,
-            lag_seconds: synced.filter(|_| phase != Phase::Serving).map(|synced| synced.elapsed().as_secs_f64()),
-            voters: self.node.members().iter().filter(|member| !member.is_learner).count(),
-            members: self.migration.members.len(),
-            relayed_connections: self.max_relayed - self.permits.available_permits(),
-            error: self.monitor.problem().or(warning),
+            lag_seconds: synced.filter(|_| phase.is_before_cut_over()).map(|synced| synced.elapsed().as_secs_f64()),
+            voters: present.iter().filter(|member| !member.is_learner).count(),
+            members: if phase.is_before_cut_over() { self.migration.members.len() } else { present.len() },
+            relayed_connections: self.relays.connections(),
+            error: self.monitor.problem().or(warning.filter(|_| phase == Phase::Serving && back.is_none())),
             has_preflight: true,
+            copies,
+            is_copying: is_copying && phase.is_before_cut_over(),
+            back,
         }
     }
 }
 
-/// A second listener on the same socket. Dropping it leaves the path of a Unix socket alone.
-fn duplicate(listener: &Listener) -> io::Result<Listener> {
-    let socket = match &listener.socket {
-        Socket::Tcp(tcp) => Socket::Tcp(TcpListener::from_std(tcp.as_fd().try_clone_to_owned()?.into())?),
-        Socket::Unix(unix, _) => {
-            Socket::Unix(UnixListener::from_std(unix.as_fd().try_clone_to_owned()?.into())?, PathBuf::new())
+/// Cancels `work` when the command ends.
+async fn respond<T: Serialize>(stream: &mut UnixStream, work: impl Future<Output = Response<T>>) -> io::Result<()> {
+    tokio::select! {
+        response = work => control::send(stream, &response).await,
+        () = control::closed(stream) => {
+            tracing::info!("the command has ended: its work goes on only if the writes are stopped");
+            Ok(())
         }
-    };
-    Ok(Listener { socket, serves: listener.serves, tls: listener.tls.clone() })
+    }
 }

@@ -1,19 +1,17 @@
 //! Trial handshakes. Clients see etcd's TLS until the cut-over, and that of the member only when there is no way back.
 
 use std::io;
-use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kelson_common::tls::{Verifier, client_config, explain, load_certificate};
+use kelson_common::tls::explain;
 use kelson_etcd::TlsSource;
 use kelson_wire::remote::RemoteOptions;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::{TlsAcceptor, TlsConnector, rustls};
+use tokio_rustls::{TlsAcceptor, rustls};
 
+use crate::connection::{connector, host, server_name};
 use crate::error::{Error, Result};
 use crate::source::SourceOptions;
 
@@ -80,31 +78,4 @@ pub(super) async fn admits_anyone(etcd: &RemoteOptions, endpoint: &str) -> io::R
         Some(rustls::Error::AlertReceived(_)) => Ok(false),
         _ => Err(error),
     }
-}
-
-/// Begins TLS with the member of etcd at `address`, with the certificate of the migration.
-pub(super) async fn handshake_for_http1<S: AsyncRead + AsyncWrite + Unpin>(
-    etcd: &RemoteOptions,
-    address: &str,
-    stream: S,
-) -> io::Result<TlsStream<S>> {
-    connector(etcd, true, b"http/1.1")?.connect(server_name(host(address))?, stream).await
-}
-
-fn host(address: &str) -> &str {
-    address.rsplit_once(':').map_or(address, |(host, _)| host)
-}
-
-fn server_name(host: &str) -> io::Result<ServerName<'static>> {
-    ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)
-}
-
-fn connector(etcd: &RemoteOptions, shows_certificate: bool, protocol: &[u8]) -> io::Result<TlsConnector> {
-    let tls = etcd.tls.as_ref().ok_or_else(|| io::Error::other("--cacert is missing"))?;
-    let verifier = Verifier::new("--cacert", &tls.ca).map_err(io::Error::other)?;
-    let identity = tls.identity.as_ref().filter(|_| shows_certificate);
-    let identity = identity.map(|(chain, key)| load_certificate("--cert", chain, "--key", key)).transpose();
-    let mut config = identity.and_then(|identity| client_config(verifier, identity)).map_err(io::Error::other)?;
-    config.alpn_protocols = vec![protocol.to_vec()];
-    Ok(Arc::new(config).into())
 }

@@ -11,7 +11,7 @@ use kelson_wire::remote::Transfer;
 use prost::Message;
 use serde::Deserialize;
 
-use super::connection;
+use crate::connection;
 use crate::error::{Error, Result};
 use crate::source::SourceOptions;
 

@@ -29,7 +29,7 @@ pub enum EtcdDirectoryError {
     /// The etcd was killed, and would apply these entries from its log at the next start.
     #[error(
         "the last {entries} entries of {} are in its write-ahead log alone: start the etcd on it once more and stop it \
-         with SIGTERM",
+         with SIGTERM. etcd 3.4 always leaves such entries: start it, and name its URL with --from",
         .path.display()
     )]
     Unapplied { entries: u64, path: PathBuf },

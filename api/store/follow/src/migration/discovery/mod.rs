@@ -8,31 +8,29 @@ mod grpc;
 
 use std::io::{self, Cursor};
 
-use kelson_raft::Node;
 use kelson_wire::http2::PREFACE;
 use tokio::io::{AsyncReadExt, DuplexStream, join, split};
 
-use super::connection::Stream;
+use crate::connection::Stream;
 
 /// No method of HTTP/1 starts with these bytes of the preface of HTTP/2.
 const SNIFFED_BYTES: usize = 3;
 
 /// Passes a connection without TLS on to `etcd`, until one side ends it.
-pub(super) async fn filter(mut client: Stream, etcd: DuplexStream, node: &Node) -> io::Result<()> {
+pub(super) async fn filter(mut client: Stream, etcd: DuplexStream, urls: ClientUrls<'_>) -> io::Result<()> {
     let mut start = [0; SNIFFED_BYTES];
     client.read_exact(&mut start).await?;
     let (rest, responses) = split(client);
     let requests = Cursor::new(start).chain(rest);
-    let urls = || node.members().into_iter().flat_map(|member| member.client_urls).collect();
     if PREFACE.starts_with(&start) {
-        grpc::filter(requests, responses, etcd, &urls).await
+        grpc::filter(requests, responses, etcd, urls).await
     } else {
-        gateway::filter(join(requests, responses), etcd, &urls).await.map_err(io::Error::other)
+        gateway::filter(join(requests, responses), etcd, urls).await.map_err(io::Error::other)
     }
 }
 
-/// Returns the client URLs of all new members.
-type ClientUrls<'a> = &'a (dyn Fn() -> Vec<String> + Sync);
+/// Returns the client URLs of all new members; none to leave etcd's.
+pub(super) type ClientUrls<'a> = &'a (dyn Fn() -> Vec<String> + Sync);
 
 /// Distributes `urls` over the lists of etcd's members, so that each list has one and each URL is listed. IDs, names
 /// and peer URLs stay etcd's, because requests that change members reach etcd.

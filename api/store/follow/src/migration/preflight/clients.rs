@@ -15,7 +15,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::sockets::{self, TcpSocket};
-use crate::migration::{connection, fence};
+use crate::connection;
+use crate::migration::fence;
 use crate::source::SourceOptions;
 
 /// Time after which an endpoint counts as down.

@@ -10,8 +10,9 @@ use kelson_wire::pb::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
+use crate::connection;
 use crate::error::Result;
-use crate::migration::{connection, tls};
+use crate::migration::tls;
 use crate::source::{Source, SourceOptions, ZERO};
 
 /// etcd reads messages that exceed `--max-request-bytes` by this much.
@@ -122,9 +123,7 @@ impl Probe<'_> {
 
     async fn quota_bytes(&self) -> Option<u64> {
         let page = self.get("/metrics").await?;
-        let mut lines = str::from_utf8(page.body()).ok()?.lines();
-        let quota: f64 = lines.find_map(|line| line.strip_prefix("etcd_server_quota_backend_bytes "))?.parse().ok()?;
-        Some(quota as u64)
+        connection::metric(page.body(), "etcd_server_quota_backend_bytes").map(|quota| quota as u64)
     }
 
     async fn takes_more_bytes(&self, limit: usize) -> bool {

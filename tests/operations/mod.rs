@@ -9,6 +9,7 @@ mod server_keys;
 mod server_members;
 mod store_migration;
 mod store_snapshots;
+mod store_way_back;
 mod uninstall;
 mod vaults;
 
@@ -35,8 +36,10 @@ operations! {
     snapshot_save: store_snapshots::Save::new,
     store_import: store_snapshots::Import::new,
     migration_copy: store_migration::FirstCopy::new,
+    migration_recopy: store_migration::NewCopy::new,
     cut_over: store_migration::CutOver::new,
     cut_over_rollback: store_migration::Rollback::new,
+    migration_back: store_way_back::WayBack::new,
 
     // Continuous backups.
     archive_record: archive::Record::new,

@@ -83,6 +83,45 @@ impl Operation for FirstCopy<'_> {
     }
 }
 
+/// A new copy for both members, after a compaction that the coordinator has missed.
+pub struct NewCopy<'a>(Stores<'a>);
+
+impl NewCopy<'_> {
+    pub fn new(failpoints: &Failpoints) -> NewCopy<'_> {
+        NewCopy(Stores::new(failpoints, 1, 2))
+    }
+}
+
+impl Operation for NewCopy<'_> {
+    fn prepare(&mut self) {
+        self.0.ours.abandon();
+        (0..2).for_each(|at| _ = self.0.ours.begin(at));
+        self.0.ours.wait_for_copy(2);
+        self.0.ours.group.kill(0);
+        let source = self.0.etcd.client(0);
+        source.put("missed", "").unwrap();
+        source.compact(source.put("missed", "").unwrap()).unwrap();
+    }
+
+    fn attempt(&mut self) -> bool {
+        self.0.ours.begin(0);
+        self.0.wait_for_fault();
+        false
+    }
+
+    fn assert_intact(&mut self) {
+        Client::with(&self.0.ours.url(1), None, START).put("relayed", "").unwrap();
+    }
+
+    fn repeat(&mut self) {
+        self.0.supervise();
+    }
+
+    fn assert_done(&mut self) {
+        self.0.ours.wait_for_copy(assert_serves(&self.0.ours));
+    }
+}
+
 /// `kelson migrate cut-over`. Each run uses up its etcd.
 pub struct CutOver<'a> {
     stores: Stores<'a>,

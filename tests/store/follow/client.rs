@@ -33,6 +33,13 @@ pub struct Content {
     roles: Vec<schema::Role>,
 }
 
+impl Content {
+    /// Leaves out the hash of the history. etcd's releases keep different records at the compacted revision.
+    pub fn without_hash(self) -> Content {
+        Content { hash: 0, ..self }
+    }
+}
+
 impl Client {
     pub fn new(url: &str) -> Client {
         Client::with(url, None, START)
@@ -84,6 +91,19 @@ impl Client {
             let revisions = events.map(|event| event.kv.unwrap().mod_revision).take(count).collect();
             tokio::time::timeout(Duration::from_secs(START), revisions).await.unwrap()
         })
+    }
+
+    /// Checks that one watch lasts through `work`, and delivers the revision that this returns.
+    pub fn watch_through(&self, work: impl FnOnce() -> i64) {
+        let all = pb::WatchCreateRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
+        let mut responses = self.runtime.block_on(self.transfer.watch(all)).unwrap();
+        assert!(self.runtime.block_on(responses.next()).unwrap().unwrap().created);
+        let wanted = work();
+        let events = responses.flat_map(|response| futures_util::stream::iter(response.unwrap().events));
+        let found = events.any(|event| std::future::ready(event.kv.unwrap().mod_revision == wanted));
+        assert!(
+            self.runtime.block_on(async { tokio::time::timeout(Duration::from_secs(START), found).await.unwrap() })
+        );
     }
 
     pub fn compact(&self, revision: i64) -> Result<(), TransferError> {

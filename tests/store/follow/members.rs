@@ -52,6 +52,21 @@ impl Members {
         Members::new(count, &[KELSON, "migrate", "--follow", "--from", &etcd.endpoints(), "--user=root:top", "--"])
     }
 
+    /// Members that can go back to `etcd`. They have run as `kelson store` before.
+    pub fn returning(count: usize, etcd: &Members) -> Members {
+        let mut ours = Members::kelson(count).started();
+        ours.client(0).put("key", "value").unwrap();
+        (0..count).for_each(|at| ours.group.kill(at));
+        ours.command = [KELSON, "migrate", "--to", &etcd.endpoints(), "--user=root:top", "--"].map(Into::into).into();
+        ours
+    }
+
+    /// Begins the way back on a member. Returns the path of the snapshot.
+    pub fn prepare_back(&self, at: usize) -> Result<String, String> {
+        let snapshot = self.group.path("back.db").display().to_string();
+        self.migrate(at, &["prepare-back", &snapshot]).map(|_| snapshot)
+    }
+
     pub fn endpoints(&self) -> String {
         self.group.endpoints(0..self.group.members.len())
     }
@@ -112,11 +127,27 @@ impl Members {
 
     /// Starts etcd from a snapshot.
     pub fn etcd_from(snapshot: &str) -> Option<Members> {
-        let etcd = Members::etcd(1)?;
-        let mut etcdutl = Command::new(peer("KELSON_TEST_ETCDUTL", "the way back to etcd")?);
-        let restored = etcdutl.args(["snapshot", "restore", snapshot]).args(etcd.identity(0)).output().unwrap();
-        assert!(restored.status.success(), "{restored:?}");
-        Some(etcd.started())
+        let mut etcd = Members::etcd(1)?;
+        etcd.restore(snapshot)?;
+        Some(etcd)
+    }
+
+    /// Replaces the data of all members of etcd by a snapshot, and starts them.
+    pub fn restore(&mut self, snapshot: &str) -> Option<()> {
+        let etcdutl = peer("KELSON_TEST_ETCDUTL", "the way back to etcd")?;
+        self.abandon();
+        let count = self.group.members.len();
+        for at in 0..count {
+            let restored = Command::new(&etcdutl)
+                .args(["snapshot", "restore", snapshot])
+                .args(self.identity(at))
+                .output()
+                .unwrap();
+            assert!(restored.status.success(), "{restored:?}");
+        }
+        (0..count).for_each(|at| _ = self.begin(at));
+        (0..count).for_each(|at| self.group.ready(at));
+        Some(())
     }
 
     pub fn client(&self, at: usize) -> Client {

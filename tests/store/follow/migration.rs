@@ -1,9 +1,6 @@
 //! `kelson migrate --follow` and its cut-over.
 
-use std::collections::BTreeMap;
 use std::process::Command;
-use std::sync::mpsc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use kelson_wire::pb::etcdserverpb as pb;
@@ -14,6 +11,7 @@ use serde_json::Value;
 use super::client::Client;
 use super::members::{Members, assert_refused, kelson};
 use super::workload;
+use super::writer::Writer;
 use crate::cluster::{KELSON, START};
 use crate::poll;
 use crate::program::Program;
@@ -21,37 +19,6 @@ use crate::program::Program;
 const FENCED: &str = "corrupt cluster";
 /// These tests keep connections to etcd, to see what becomes of it.
 const DIRECT_CLIENTS: &str = "--ignore-clients";
-
-/// A client that writes new keys, and goes on after errors.
-struct Writer {
-    stop: mpsc::Sender<()>,
-    thread: JoinHandle<BTreeMap<String, i64>>,
-}
-
-impl Writer {
-    fn start(client: Client, prefix: &'static str) -> Writer {
-        client.put(prefix, "").unwrap();
-        let (stop, stopped) = mpsc::channel();
-        let thread = std::thread::spawn(move || {
-            let goes_on = || stopped.recv_timeout(Duration::from_millis(5)) == Err(mpsc::RecvTimeoutError::Timeout);
-            let keys = (0..).take_while(|number| *number == 0 || goes_on()).map(|number| format!("{prefix}/{number}"));
-            keys.filter_map(|key| client.put(&key, "").ok().map(|revision| (key, revision))).collect()
-        });
-        Writer { stop, thread }
-    }
-
-    /// Stops, and checks that `store` has each acknowledged write at its revision.
-    fn verify(self, store: &Client) {
-        drop(self.stop);
-        let mut missing = self.thread.join().unwrap();
-        assert!(!missing.is_empty());
-        for kv in store.keys(0).unwrap().0 {
-            let acknowledged = missing.remove(str::from_utf8(&kv.key).unwrap());
-            assert!(acknowledged.is_none_or(|revision| revision == kv.mod_revision), "{kv:?}");
-        }
-        assert_eq!(missing, BTreeMap::new());
-    }
-}
 
 #[test]
 fn the_copy_has_etcds_history_leases_and_users_and_can_go_back() {
@@ -298,7 +265,7 @@ fn after_a_failed_cut_over_etcd_goes_on_unchanged() {
 }
 
 #[test]
-fn a_copy_that_differs_or_has_a_gap_never_serves() {
+fn a_copy_that_differs_never_serves() {
     let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
     // The difference is on the second page of the comparison.
     let fill = |client: Client, value| {
@@ -318,17 +285,8 @@ fn a_copy_that_differs_or_has_a_gap_never_serves() {
     ours.begin(0);
     ours.wait_for_copy(revision);
     assert_refused(ours.migrate(0, &["cut-over"]), "the key \"k280\" differs");
-
-    ours.group.kill(0);
-    let source = etcd.client(0);
-    source.put("missed", "").unwrap();
-    source.compact(source.put("missed", "").unwrap()).unwrap();
-    ours.begin(0);
-    let status = ours.wait_for(|status| status["error"].is_string() && status["etcdRevision"].is_number());
-    assert!(status["revision"] == revision && status["etcdRevision"] == revision + 2, "{status}");
-    assert_refused(ours.migrate(0, &["cut-over"]), "has compacted up to revision");
     assert_refused(ours.migrate(0, &["cut-over"]), ": point the clients to etcd, then");
-    assert_eq!(ours.client(0).put("relayed", "").unwrap(), source.revision());
+    assert_eq!(ours.client(0).put("relayed", "").unwrap(), etcd.client(0).revision());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Live migration and continuous backups, with a real etcd.
 
 mod archive;
+mod back;
 pub mod backup;
 pub mod client;
 mod discovery;
@@ -9,9 +10,11 @@ mod histories;
 pub mod members;
 mod migration;
 mod preflight;
+mod recopy;
 mod recorders;
 mod resume;
 mod s3;
 mod s3_stand_in;
 mod tls;
 mod workload;
+pub mod writer;

@@ -25,6 +25,15 @@ pub fn run(client: &Client, random: &mut StdRng, count: usize) -> i64 {
     client.put("last", &random.random::<u64>().to_string()).unwrap()
 }
 
+/// Like [`run`], without changes of users.
+pub fn run_on_keys(client: &Client, random: &mut StdRng, count: usize) -> i64 {
+    for _ in 0..count {
+        let sent = change_keys(client, random);
+        assert!(sent.as_ref().err().is_none_or(|error| error.to_string().contains("etcdserver: ")), "{sent:?}");
+    }
+    client.put("last", &random.random::<u64>().to_string()).unwrap()
+}
+
 fn change_keys(client: &Client, random: &mut StdRng) -> Result<(), TransferError> {
     let id = [-2, 1, 2, 3][random.random_range(0..4)];
     let mut put = |lease| PutRequest {

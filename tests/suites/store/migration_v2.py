@@ -9,22 +9,11 @@ from pathlib import Path
 
 from lib.arguments import path_parser
 from lib.control_plane import answers, is_isolated, poll, restart_isolated, running
+from lib.etcd_releases import GO_VERSIONS, build
 from lib.outcomes import passed
 
-ETCD_MODULE = "go.etcd.io/etcd/server/v3"
-ETCD_VERSION = "v3.5.21"
 ETCD = "http://127.0.0.1:2379"
 KELSON = "http://127.0.0.1:2479"
-
-
-def build_etcd(folder: Path) -> None:
-    if (folder / "etcd").exists():
-        return
-    folder.mkdir(parents=True, exist_ok=True)
-    (folder / "go.mod").write_text(f"module etcd\ngo 1.23\nrequire {ETCD_MODULE} {ETCD_VERSION}\n")
-    main = f'package main\nimport ("os"; "{ETCD_MODULE}/etcdmain")\nfunc main() {{ etcdmain.Main(os.Args) }}\n'
-    (folder / "main.go").write_text(main)
-    subprocess.run(["go", "build", "-mod=mod", "-o", "etcd", "."], cwd=folder, check=True)
 
 
 def change(method: str, path: str) -> None:
@@ -76,7 +65,7 @@ def main() -> None:
     parser = path_parser(__doc__, "kelson", "results")
     options = parser.parse_args()
     if not is_isolated():
-        build_etcd(options.results / "etcd-3.5")
+        build(options.results / "etcd-3.5", GO_VERSIONS["3.5"])
         restart_isolated()
     for place, snapshot_count in (("log", 100_000), ("snapshot", 5)):
         for has_keys in (True, False):

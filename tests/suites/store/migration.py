@@ -162,8 +162,8 @@ class Stores:
 class Load:
     """Creates ConfigMaps through the API server at `url`, which may change."""
 
-    def __init__(self, url: str) -> None:
-        self.url, self.stop = url, threading.Event()
+    def __init__(self, url: str, slowdown: float) -> None:
+        self.url, self.slowdown, self.stop = url, slowdown, threading.Event()
         self.acknowledged: dict[str, str] = {}
         self.refused: list[str] = []
 
@@ -172,7 +172,7 @@ class Load:
         connections: dict[str, Connection] = {}
         times = []
         for number in itertools.count():
-            if self.stop.wait(WRITE_SECONDS):
+            if self.stop.wait(WRITE_SECONDS * self.slowdown):
                 break
             url, name = self.url, f"load-{writer}-{number}"
             connection = connections.get(url) or connections.setdefault(url, Connection(url, TOKEN))
@@ -257,7 +257,7 @@ def miss_a_compaction(stores: Stores, members: list[Service]) -> None:
 
 
 def cut_over(stores: Stores, etcd: list[Service], load: Load) -> None:
-    report = stores.migrate("cut-over")
+    report = stores.migrate("cut-over", f"--max-pause={1.5 * load.slowdown}s")
     assert report["warning"] is None, report
     load.wait_for_more(100)
     assert stores.etcdctl(ETCD, "get", "key", "--command-timeout=2s").returncode != 0
@@ -282,7 +282,7 @@ def go_back(stores: Stores, release: EtcdRelease, load: Load) -> None:
         machine.run(release.restorer, "snapshot", "restore", snapshot, *stores.identity(machine, ETCD))
     for machine in stores.machines:
         stores.start(machine, ETCD, release.etcd)
-    report = stores.migrate("back", at=1)
+    report = stores.migrate("back", f"--max-pause={2 * load.slowdown}s", at=1)
     assert report["warning"] is None, report
     load.wait_for_more(100)
     compared = f"compares {report['comparedKeys']} keys and pauses {report['pauseSeconds']:.2f} s"
@@ -301,7 +301,7 @@ def move(stores: Stores, release: EtcdRelease, stack: contextlib.ExitStack) -> N
     threads = stack.enter_context(ThreadPoolExecutor(WRITERS + 1))
     with stores.api_server(ETCD) as direct:
         copy_once(stores)
-        load = Load(direct)
+        load = Load(direct, stores.options.slowdown)
         stack.callback(load.stop.set)
         writers = [threads.submit(load.write, writer) for writer in range(WRITERS)]
         members = stores.follow()
@@ -320,7 +320,7 @@ def move(stores: Stores, release: EtcdRelease, stack: contextlib.ExitStack) -> N
     load.stop.set()
     times = [writer.result() for writer in writers]
     there, back = longest_pause(times, begun, turned), longest_pause(times, turned, time.monotonic())
-    assert there < MAX_PAUSE_SECONDS and back < MAX_BACK_PAUSE_SECONDS, (there, back)
+    assert there / load.slowdown < MAX_PAUSE_SECONDS and back / load.slowdown < MAX_BACK_PAUSE_SECONDS, (there, back)
     pauses = f"{there:.2f} s in the cut-over and {back:.2f} s on the way back"
     passed(f"{stores.release}: the longest pause of a writer is {pauses}; {len(load.refused)} requests have failed")
 
@@ -338,6 +338,7 @@ def main() -> None:
     parser = path_parser(__doc__, "kelson", "peers", "results")
     parser.add_argument("--keys", type=int, default=0, help="further keys of 1 kB in the store")
     parser.add_argument("--etcd", choices=RELEASES, action="append", help="run only this release")
+    parser.add_argument("--slowdown", type=float, default=1, help="for a debug build: fewer writes, longer pauses")
     options = parser.parse_args()
     require_root()
     releases = {name: install(name, options.results, options.peers) for name in options.etcd or RELEASES}

@@ -86,6 +86,7 @@ fn three_members_go_back_under_writes_and_relay_without_a_quorum() {
     let last = report["revision"].as_i64().unwrap();
     poll::until("relayed writes", START, || (restored.revision() > last + 10).then_some(()).ok_or(()));
     writers.into_iter().for_each(|writer| writer.verify(&restored));
+    (1..3).for_each(|at| assert_eq!(etcd.client(at).keys(0).unwrap(), restored.keys(0).unwrap()));
     assert_eq!(ours.migrate(1, BACK).unwrap()["revision"], last);
 
     (0..3).for_each(|at| ours.group.kill(at));

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | 1. A snapshot is written, from which the operator restores etcd | the store goes on |
 //! | 2. Each later revision is repeated in etcd, and its leases are renewed | the store goes on |
-//! | 3. The members' relays are checked, and all keys compared | the store goes on |
+//! | 3. The members' relays are checked, and all keys compared on each member of etcd | the store goes on |
 //! | 4. An alarm stops the writes, clients wait, and the rest is repeated | any member ends the pause |
 //! | 5. The commit enters the raft log, and the members relay to etcd | they relay |
 //!
@@ -20,7 +20,7 @@ mod requests;
 mod snapshot;
 mod spool;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ use super::journal::FOLDER;
 use super::phase::Phase;
 use super::{compare, fence};
 use crate::error::{Error, Result};
-use crate::source::SourceOptions;
+use crate::source::{Source, SourceOptions};
 use members::Activity;
 use replay::Replay;
 use spool::Spool;
@@ -190,16 +190,43 @@ impl WayBack {
         members::check(&*self.dial, &self.node.members(), etcd.cluster, request.ignores_settings).await?;
 
         tracing::info!(keys = self.node.reader().key_count(), "comparing etcd with the store");
-        let compared_keys = match compare::all_keys(&etcd, self.node.reader(), &|| replay.revision()).await {
-            Err(Error::Diverged(why)) => return Err(Error::Failed(format!("{why}: {}", self.start_again()))),
-            compared => compared?,
-        };
+        let compared_keys = self.compare(replay, &etcd).await?;
+        let mut last_round = Duration::ZERO;
         for _ in 0..MAX_CATCH_UP_ROUNDS {
             let begun = Instant::now();
             catch_up().await?;
-            if begun.elapsed() <= SHORT_ROUND {
-                break;
+            last_round = begun.elapsed();
+            if last_round <= SHORT_ROUND {
+                return Ok(compared_keys);
             }
+        }
+        // The pause would most likely stop the clients in vain.
+        if last_round > request.max_pause {
+            return Err(too_slow(request.max_pause));
+        }
+        Ok(compared_keys)
+    }
+
+    /// Compares all keys on `etcd`, and on each of its other members that answers. Returns the number of keys.
+    async fn compare(&self, replay: &Replay, etcd: &Source) -> Result<u64> {
+        let mut members = BTreeMap::from([(etcd.member, etcd.clone())]);
+        for endpoint in self.options.endpoints() {
+            if let Ok(other) = self.options.connect_to(endpoint, Some(etcd.cluster)).await {
+                members.insert(other.member, other);
+            }
+        }
+        let mut compared_keys = 0;
+        for member in members.values() {
+            compared_keys = match compare::all_keys(member, self.node.reader(), &|| replay.revision()).await {
+                Err(Error::Diverged(why)) => {
+                    return Err(Error::Failed(format!(
+                        "{}: {why}: {}",
+                        member.transfer.endpoint(),
+                        self.start_again()
+                    )));
+                }
+                compared => compared?,
+            };
         }
         Ok(compared_keys)
     }
@@ -209,10 +236,7 @@ impl WayBack {
         tracing::info!("stopping the store's writes");
         let pause = decision::new_pause(max_pause);
         let committed = async {
-            let late = |_| {
-                Error::Failed(format!("the last changes took more than {max_pause:?}: try again, or raise --max-pause"))
-            };
-            let commit = timeout(max_pause, self.drain(replay, pause)).await.map_err(late)??;
+            let commit = timeout(max_pause, self.drain(replay, pause)).await.map_err(|_| too_slow(max_pause))??;
             failpoint::check("migration-back/commit")?;
             decision::set(&self.node, commit, AlarmAction::Activate).await
         };
@@ -287,6 +311,10 @@ fn expect_serving(phase: Phase) -> Response<()> {
         Phase::Returning => Err("the pause of another way back has not ended: try again".into()),
         Phase::Relaying => Err("the members have gone back to etcd already".into()),
     }
+}
+
+fn too_slow(max_pause: Duration) -> Error {
+    Error::Failed(format!("the last changes took more than {max_pause:?}: try again, or raise --max-pause"))
 }
 
 fn goes_on(error: Error) -> String {

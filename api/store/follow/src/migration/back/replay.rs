@@ -223,11 +223,10 @@ impl Rounds<'_> {
         leases.grant_all(etcd, missing).await
     }
 
-    /// Sends one large revision, or the small ones before it.
+    /// Sends one large revision, or a chain of small ones.
     async fn send_pending(&mut self, etcd: &Source) -> Result<()> {
         let before = self.replay.revision();
-        let small = self.pending.iter().take_while(|transaction| !requests::is_large(transaction));
-        let mut txns: VecDeque<TxnRequest> = small.map(requests::small).collect();
+        let mut txns = requests::chain(&self.pending);
         if txns.is_empty() {
             match requests::large(etcd, &self.pending[0]).await? {
                 LargeRequest::Txn(txn) => txns.push_back(txn),

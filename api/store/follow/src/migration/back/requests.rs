@@ -2,8 +2,11 @@
 //!
 //! The store's events name each deleted key, but a request has at most 128 operations and 1.5 MiB by default. So a
 //! large revision becomes the revocation of a lease, or deletes ranges, and nests its operations.
+//!
+//! Only comparisons guard a request. A read that fails would not do: etcd up to 3.6 makes it on one member only, and
+//! the others would write.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use kelson_wire::pb::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -14,7 +17,7 @@ use kelson_wire::pb::mvccpb::KeyValue;
 use super::leases;
 use crate::change::Transaction;
 use crate::error::Result;
-use crate::source::{Source, ZERO};
+use crate::source::Source;
 
 /// Most operations in one list. etcd limits the sum of the lists from the outermost to the innermost transaction, so
 /// three levels fit its default.
@@ -31,12 +34,26 @@ fn is_deletion(write: &KeyValue) -> bool {
     write.version == 0
 }
 
-pub fn is_large(transaction: &Transaction) -> bool {
-    transaction.writes.len() > MAX_OPERATIONS
-}
+/// The requests for the next small revisions, which may be in flight together: each changes nothing before its
+/// predecessor. Empty if the next revision is large.
+pub fn chain(pending: &VecDeque<Transaction>) -> VecDeque<TxnRequest> {
+    let mut txns = VecDeque::new();
+    let mut written: BTreeSet<&Bytes> = BTreeSet::new();
+    let mut predecessor = None;
+    for transaction in pending.iter().take_while(|transaction| transaction.writes.len() <= MAX_OPERATIONS) {
+        let mut txn = guarded(transaction, transaction.writes.iter().map(operation).collect());
+        txn.compare.extend(predecessor);
+        txns.push_back(txn);
 
-pub fn small(transaction: &Transaction) -> TxnRequest {
-    guarded(transaction, transaction.writes.iter().map(operation).collect())
+        // The absence of a key proves its deletion only if etcd has the key before the chain.
+        let proof = transaction.writes.iter().find(|write| !is_deletion(write) || !written.contains(&write.key));
+        let Some(proof) = proof else { break };
+        let revision = if is_deletion(proof) { 0 } else { transaction.revision };
+        predecessor =
+            Some(compare(proof, CompareTarget::Mod, CompareResult::Equal, TargetUnion::ModRevision(revision)));
+        written.extend(transaction.writes.iter().map(|write| &write.key));
+    }
+    txns
 }
 
 /// `etcd` must be at the revision before `transaction`.
@@ -93,7 +110,7 @@ fn operation(write: &KeyValue) -> Request {
     Request::RequestPut(PutRequest { key, value: write.value.clone(), lease: write.lease, ..Default::default() })
 }
 
-/// A transaction that changes nothing if it comes before its predecessor, or a second time.
+/// A transaction that changes nothing if it comes a second time, or its first key has another version in etcd.
 fn guarded(transaction: &Transaction, operations: Vec<Request>) -> TxnRequest {
     let wrap = |request| RequestOp { request: Some(request) };
     let mut success: Vec<RequestOp> = operations.into_iter().map(wrap).collect();
@@ -101,29 +118,77 @@ fn guarded(transaction: &Transaction, operations: Vec<Request>) -> TxnRequest {
         let nest = |chunk: &[RequestOp]| TxnRequest { success: chunk.to_vec(), ..TxnRequest::default() };
         success = success.chunks(MAX_OPERATIONS).map(|chunk| wrap(Request::RequestTxn(nest(chunk)))).collect();
     }
-    // The read of a future revision refuses the whole transaction.
-    let revision = transaction.revision;
-    let predecessor = RangeRequest { key: ZERO, revision: revision - 1, count_only: true, ..RangeRequest::default() };
-    success.insert(0, wrap(Request::RequestRange(predecessor)));
 
-    let mut compare = Vec::new();
-    if let Some(first) = transaction.writes.first() {
-        let mut require = |target: CompareTarget, result: CompareResult, value| {
-            let key = first.key.clone();
-            let target_union = Some(value);
-            compare.push(Compare {
-                key,
-                target: target.into(),
-                result: result.into(),
-                target_union,
-                ..Default::default()
-            });
+    let conditions = transaction.writes.first().map(|first| {
+        let is_older = TargetUnion::ModRevision(transaction.revision);
+        let (result, version) = match first.version {
+            0 => (CompareResult::Greater, 0),
+            version => (CompareResult::Equal, version - 1),
         };
-        require(CompareTarget::Mod, CompareResult::Less, TargetUnion::ModRevision(revision));
-        match first.version {
-            0 => require(CompareTarget::Version, CompareResult::Greater, TargetUnion::Version(0)),
-            version => require(CompareTarget::Version, CompareResult::Equal, TargetUnion::Version(version - 1)),
+        vec![
+            compare(first, CompareTarget::Mod, CompareResult::Less, is_older),
+            compare(first, CompareTarget::Version, result, TargetUnion::Version(version)),
+        ]
+    });
+    TxnRequest { compare: conditions.unwrap_or_default(), success, failure: Vec::new() }
+}
+
+fn compare(write: &KeyValue, target: CompareTarget, result: CompareResult, value: TargetUnion) -> Compare {
+    let key = write.key.clone();
+    Compare { key, target: target.into(), result: result.into(), target_union: Some(value), ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use rand::rngs::StdRng;
+    use rand::{Rng, SeedableRng};
+
+    use super::*;
+
+    /// The last write of each existing key.
+    type Keys = BTreeMap<Bytes, KeyValue>;
+
+    fn holds(compare: &Compare, keys: &Keys) -> bool {
+        let kv = keys.get(&compare.key).cloned().unwrap_or_default();
+        let order = match compare.target_union {
+            Some(TargetUnion::ModRevision(revision)) => kv.mod_revision.cmp(&revision),
+            Some(TargetUnion::Version(version)) => kv.version.cmp(&version),
+            _ => unreachable!(),
+        };
+        match compare.result() {
+            CompareResult::Less => order.is_lt(),
+            CompareResult::Greater => order.is_gt(),
+            _ => order.is_eq(),
         }
     }
-    TxnRequest { compare, success, failure: Vec::new() }
+
+    #[test]
+    fn no_request_of_a_chain_succeeds_before_its_predecessor() {
+        for seed in 0..200 {
+            let mut random = StdRng::seed_from_u64(seed);
+            let mut states = vec![Keys::new()];
+            let mut history = VecDeque::new();
+            for revision in 2..30 {
+                let mut keys = states[states.len() - 1].clone();
+                let key = Bytes::from(vec![random.random_range(0..6_u8)]);
+                let former = keys.remove(&key).map_or(0, |kv| kv.version);
+                let version = if former > 0 && random.random() { 0 } else { former + 1 };
+                let write = KeyValue { key: key.clone(), version, mod_revision: revision, ..KeyValue::default() };
+                keys.extend((version > 0).then(|| (key, write.clone())));
+                states.push(keys);
+                history.push_back(Transaction { revision, writes: vec![write] });
+            }
+
+            for start in 0..history.len() {
+                for (at, txn) in chain(&history.range(start..).cloned().collect()).iter().enumerate() {
+                    for applied in 0..=at + 1 {
+                        let succeeds = txn.compare.iter().all(|compare| holds(compare, &states[start + applied]));
+                        assert_eq!(succeeds, applied == at, "seed {seed}: request {at} from {start} after {applied}");
+                    }
+                }
+            }
+        }
+    }
 }

@@ -60,6 +60,7 @@ const TOOLS: [(&str, Tool); 3] =
 
 fn main() -> ExitCode {
     limits::raise_open_files();
+    kelson_wire::debug_pages::provide(kelson_diagnostics::answer);
     let mut arguments = std::env::args_os().map(|argument| argument.to_string_lossy().into_owned());
     let program = arguments.next().unwrap_or_default();
     let arguments: Vec<_> = arguments.collect();
@@ -129,7 +130,7 @@ fn main() -> ExitCode {
             if let Some(sudo::Failed(status)) = error.downcast_ref::<sudo::Failed>() {
                 return ExitCode::from(*status);
             }
-            eprintln!("kelson: {error:#}");
+            kelson_process::log::print_failure(&error);
             if error.is::<kelson_server::RemovedServer>() { ExitCode::from(REMOVED_SERVER) } else { ExitCode::FAILURE }
         }
     }
@@ -159,6 +160,8 @@ fn start(cli: Cli) -> Result<()> {
     if let Command::Dev(_) = cli.command {
         let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(is_terminal);
         tracing_subscriber::registry().with(layer.with_filter(filter)).with(logs::local::layer()).init();
+    } else if let Command::Server(server) = &cli.command {
+        server.logging_format.install(&cli.log)?;
     } else {
         tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
     }

@@ -17,7 +17,7 @@ fn kelson_apiserver_refuses_mistakes_and_flags_without_effect() {
         ("apiserver", "--etcd-servers must be specified"),
         ("apiserver --nonsense", "unknown flag: --nonsense"),
         ("apiserver --etcd-servers none --api-listen 6443", "expected IP:PORT"),
-        ("apiserver --etcd-servers none --profiling=false", "--profiling has no effect"),
+        ("apiserver --etcd-servers none --contention-profiling", "--contention-profiling has no effect"),
         ("--log info apiserver --etcd-servers none --coordinated-leadership-retry-period=1h", "must be greater"),
     ] {
         let folder = tempfile::tempdir().expect("a temporary folder");

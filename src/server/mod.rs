@@ -4,6 +4,7 @@ mod backup;
 mod component_flags;
 pub mod config_file;
 mod keys;
+mod log;
 mod run;
 mod upgrade;
 
@@ -26,6 +27,9 @@ pub struct Server {
     /// Where the server keeps the store, the keys and its node.
     #[arg(long, global = true, default_value = "/var/lib/kelson/server", value_name = "DIR")]
     data_dir: PathBuf,
+    /// Format of the log. With json, each line of the server is an object with the fields of Kubernetes.
+    #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
+    pub logging_format: log::LogFormat,
     #[command(flatten)]
     flags: run::ServerFlags,
 }
@@ -60,6 +64,8 @@ enum ServerCommand {
     Upgrade(Box<upgrade::UpgradeFlags>),
     /// Check this server's backups, manifests and other background tasks. Fails if one cannot succeed.
     Health,
+    /// Print or change what this running server logs. A change lasts until the server ends.
+    LogLevel(log::LevelFlags),
     /// Make a backup now, and print its name.
     Backup,
     /// List the backups at a location.
@@ -113,6 +119,7 @@ pub async fn run(server: Server) -> Result<()> {
         Some(ServerCommand::Reset { no_copy }) => backup::reset(&dir, !no_copy).await?,
         Some(ServerCommand::Revert { folder }) => backup::revert(&folder, &dir)?,
         Some(ServerCommand::Health) => admin.health().await?.iter().for_each(|task| println!("{task}: ok")),
+        Some(ServerCommand::LogLevel(flags)) => log::level(&admin, flags).await?,
         Some(ServerCommand::RepairCertificates(files)) => keys::repair_certificates(&dir, &files).await?,
     }
     Ok(())

@@ -229,6 +229,11 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
     };
     let options = options?;
     let url = options.api_url();
+    standalone::enable_server_profiling(
+        &flags.kube_apiserver_arg,
+        &flags.kube_controller_manager_arg,
+        &flags.kube_scheduler_arg,
+    )?;
     let version = kelson_install::version_options(
         flags.kubernetes_version,
         flags.kube_apiserver_arg,
@@ -238,7 +243,7 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
     let version = version.with_scheduler_extensions(scheduler.extensions).with_metrics_ports(ports);
     let version = version.with_founding(founding).with_controller_accounts(has_controller_accounts == Some(true));
     kelson_server::run_with(options, version, stop, |_server, _tasks| {
-        println!("Kubernetes API  {url}\nkubeconfig      {}\nready", dir.admin_kubeconfig().display());
+        super::log::announce(&url, &dir.admin_kubeconfig());
         if let Err(error) = kelson_store::notify_ready() {
             tracing::warn!(%error, "the service manager cannot be notified");
         }

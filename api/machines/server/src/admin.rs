@@ -49,6 +49,22 @@ impl AdminClient {
         self.call(Method::GET, protocol::HEALTH_PATH).await
     }
 
+    /// The filter of this server's log.
+    ///
+    /// # Errors
+    /// If the server does not run.
+    pub async fn log_filter(&self) -> Result<String> {
+        self.call(Method::GET, protocol::LOG_PATH).await
+    }
+
+    /// Replaces that filter until the server ends; `None` stands for the one of its start. Returns the new filter.
+    ///
+    /// # Errors
+    /// If the text is no filter.
+    pub async fn set_log_filter(&self, filter: Option<&str>) -> Result<String> {
+        self.call_with(Method::PUT, protocol::LOG_PATH, serde_json::to_vec(&filter)?.into()).await
+    }
+
     /// Makes a backup on this server, and returns its name.
     ///
     /// # Errors

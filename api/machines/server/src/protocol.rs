@@ -34,6 +34,8 @@ pub const MOVE_CHECK_PATH: &str = "/kelson/v1/kubernetes-check";
 pub const KEY_FAILURES_PATH: &str = "/kelson/v1/key-failures";
 /// `GET` has the names of the background tasks of the server that is called, or the status 500 with their failures.
 pub const HEALTH_PATH: &str = "/kelson/v1/health";
+/// `GET` has the log filter of the server that is called. `PUT` sets it, or with null resets it.
+pub const LOG_PATH: &str = "/kelson/v1/log";
 /// The metrics of controllers, scheduler and background tasks.
 pub const METRICS_PATH: &str = "/kelson/v1/metrics";
 /// Header with the secret of the server token.

@@ -10,7 +10,7 @@
 //! | [`status`] | health and metrics over HTTP |
 //! | [`client`] | clients of an API server |
 //! | [`interval`] | durations in flags |
-//! | [`log_filter`] | the filter of `--log` |
+//! | [`log`], [`log_filter`] | the log as text or JSON; the filter of `--log` |
 //! | [`output`] | JSON, tables and wrapped help |
 //! | [`progress`] | progress bars |
 //!
@@ -21,6 +21,7 @@ pub mod folder;
 pub mod interval;
 pub mod limits;
 pub mod listen;
+pub mod log;
 pub mod log_filter;
 pub mod output;
 pub mod progress;

@@ -59,7 +59,11 @@ pub fn ignores_hangup() -> bool {
 
 /// Prints `ready`, waits for a signal or a failure, and stops the tasks.
 pub async fn until_stopped(stop: CancellationToken, mut tasks: Tasks) -> Result<()> {
-    println!("ready");
+    if crate::log::is_json() {
+        tracing::info!("ready");
+    } else {
+        println!("ready");
+    }
     let ended = tokio::select! {
         () = stop.cancelled() => Ok(()),
         failure = tasks.failed() => Err(failure ),

@@ -90,7 +90,7 @@ pub struct ServerOptions {
     /// Requires that the client certificate of another member is valid for its address (etcd without
     /// `peer-skip-client-san-verification`).
     pub verify_peer_addresses: bool,
-    /// Answers `/debug/pprof` (etcd's `enable-pprof`) with a note that there are no Go profiles.
+    /// Serves `/debug/pprof` (etcd's `enable-pprof`), if the program provides it to [`kelson_wire::debug_pages`].
     pub pprof: bool,
     /// Maximum number of concurrent snapshots. Further ones wait (see [`ServerOptions::unsent_patience`]). Each needs
     /// free disk space for the whole store in the data directory until it is sent.

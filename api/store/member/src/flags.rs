@@ -154,7 +154,7 @@ pub const FLAGS: &[Flag] = &[
     flag(Auth, "bcrypt-cost", Uint, "10", Same, "Cost of hashing a password, from 4 to 31."),
     flag(Auth, "auth-token-ttl", Uint, "300", Same, "Seconds for which an unused simple token lives."),
 
-    flag(Monitoring, "enable-pprof", Bool, "false", Same, "Answers /debug/pprof by saying that there are no Go profiles."),
+    flag(Monitoring, "enable-pprof", Bool, "false", Same, "Serves CPU profiles at /debug/pprof/profile to all clients, as --log-level=debug does."),
     flag(Monitoring, "metrics", Text, "basic", Same, "basic, or extensive with histograms of how long gRPC calls take."),
     flag(Monitoring, "listen-metrics-urls", Urls, "", Same, "URLs to listen on for metrics and health alone; https uses the clients' certificate."),
 

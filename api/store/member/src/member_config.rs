@@ -96,7 +96,8 @@ pub fn server_options(settings: &MemberSettings) -> Result<ServerOptions, String
         allowed_origins: settings.cors.clone(),
         allowed_hosts: settings.host_whitelist.clone(),
         verify_peer_addresses: !settings.peer_skip_client_san_verification,
-        pprof: settings.enable_pprof,
+        // As in etcd.
+        pprof: settings.enable_pprof || settings.log_level == "debug",
         shutdown_grace: Duration::from_secs(5),
         ..ServerOptions::default()
     };

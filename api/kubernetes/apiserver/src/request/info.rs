@@ -25,7 +25,7 @@ pub enum Span {
     /// It ends within the request timeout.
     Document,
     Watch,
-    /// A log, or a connection to another server.
+    /// A log, a profile, or a connection to another server.
     Stream,
 }
 
@@ -51,6 +51,8 @@ impl<'a> RequestInfo<'a> {
             Span::Stream
         } else if self.verb == "watch" {
             Span::Watch
+        } else if matches!(self.route, Route::DebugPage) && self.path.starts_with("/debug/pprof/") {
+            Span::Stream
         } else {
             Span::Document
         }

@@ -15,6 +15,8 @@ pub enum Route {
     Diagnosis,
     /// The paths below `/debug/upgrade`.
     UpgradeCheck,
+    /// `/debug/pprof` and `/debug/flags`, which the program provides.
+    DebugPage,
     /// `/`, the list of paths.
     Root,
     /// `/openapi/v2`.
@@ -93,6 +95,7 @@ pub fn of_path(path: &DecodedPath<'_>) -> Route {
         // A rule for `/metrics/*` does not allow `/metrics`.
         ["metrics"] if path.text == "/metrics" => Route::Diagnosis,
         ["metrics", "slis"] | ["flagz" | "statusz"] | ["debug", "api_priority_and_fairness", _] => Route::Diagnosis,
+        ["debug", "pprof" | "flags", ..] => Route::DebugPage,
         ["debug", "upgrade", _] => Route::UpgradeCheck,
         ["openapi", "v2"] => Route::OpenApiV2,
         ["openapi", "v3", rest @ ..] => Route::OpenApiV3(rest.join("/")),

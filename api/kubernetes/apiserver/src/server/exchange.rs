@@ -9,7 +9,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use kelson_generic::flow::FlowClass;
 use kelson_wire::kube::{Body, full};
-use kelson_wire::panics;
+use kelson_wire::{debug_pages, panics};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
@@ -323,7 +323,10 @@ impl Exchange<'_> {
             return answered.map_err(|failure| failure.0);
         }
         match info.route {
-            Route::Unknown => Err(StatusError::no_such_path()),
+            Route::DebugPage if debug_pages::is_served(parts.uri.path()) => {
+                Ok(debug_pages::call(&parts.method, &parts.uri, body.clone()).await.map(full))
+            }
+            Route::Unknown | Route::DebugPage => Err(StatusError::no_such_path()),
             _ if !matches!(parts.method, Method::GET | Method::HEAD) => Err(StatusError::method_not_allowed()),
             Route::Health => Ok(health::answer(gateway, info.path, &info.query).await),
             Route::Version => Ok(json(version::document(&gateway.cluster.config))),
@@ -368,6 +371,9 @@ fn is_refusal(failure: &StatusError) -> bool {
 
 /// Whether the handler, or the server that the request is passed on to, reads a body.
 fn takes_body(info: &RequestInfo<'_>) -> bool {
+    if matches!(info.route, Route::DebugPage) {
+        return info.verb == "put";
+    }
     info.resource.is_some_and(|path| path.subresource == "proxy" || !matches!(info.verb, "get" | "list" | "watch"))
 }
 

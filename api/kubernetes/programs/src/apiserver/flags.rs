@@ -136,7 +136,7 @@ pub const FLAGS: &[Flag] = &[
     flag(Features, "coordinated-leadership-renew-deadline", Duration, "10s", Same, "Time in which a leader renews its lease."),
     flag(Features, "coordinated-leadership-retry-period", Duration, "2s", Same, "Time between two attempts to renew."),
     flag(Features, "debug-socket-path", Text, "", Nothing, "Socket that serves profiles."),
-    flag(Features, "profiling", Bool, "true", Nothing, "Serves Go profiles under /debug/pprof; there are none."),
+    flag(Features, "profiling", Bool, "true", Same, "Serves CPU profiles at /debug/pprof/profile, and sets the verbosity at /debug/flags/v."),
 
     flag(Authentication, "anonymous-auth", Bool, "true", Same, "Accepts requests without credentials, as the user system:anonymous."),
     flag(Authentication, "api-audiences", List, "", Same, "Audiences of ServiceAccount tokens; empty: the issuer."),

@@ -54,6 +54,9 @@ fn serve(values: &FlagValues) -> anyhow::Result<()> {
     if let Some(warning) = features::fallback_warning(values) {
         tracing::warn!("{warning}");
     }
+    if values.switch("profiling") {
+        kelson_wire::debug_pages::enable();
+    }
     let runtime = kelson_kube::build_runtime()?;
     let ended = runtime.block_on(run::run(values));
     // Blocking tasks that still wait for a name server must not delay the end.

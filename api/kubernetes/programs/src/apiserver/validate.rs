@@ -253,7 +253,7 @@ mod tests {
         for (flags, expected) in [
             ("", "ok"),
             ("--api-listen 127.0.0.1:0 --kubeconfig k --log debug --profiling=true", "ok"),
-            ("--profiling=false", "--profiling has no effect here: remove it"),
+            ("--contention-profiling", "--contention-profiling has no effect here: remove it"),
             ("--apiserver-count=3", "--apiserver-count has no effect here: remove it"),
             ("--api-listen=127.0.0.1:1 --secure-port=2", "--api-listen and --secure-port are mutually exclusive"),
             ("--log=info -v4", "--log and --v are mutually exclusive"),
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn kube_apiserver_takes_the_flags_of_kelson_apiserver() {
-        assert_eq!(checked(&format!("{NEEDED} --api-listen=127.0.0.1:0 --profiling=false")), "ok");
+        assert_eq!(checked(&format!("{NEEDED} --api-listen=127.0.0.1:0 --contention-profiling")), "ok");
         assert_eq!(checked(&format!("{NEEDED} --kubeconfig=k")), "--kubeconfig needs --manage-pki");
         assert_eq!(checked("--etcd-servers=e --service-account-issuer=i --manage-pki --kubeconfig=k"), "ok");
     }

@@ -154,7 +154,10 @@ mod tests {
     fn help_of_kelson_apiserver_has_its_defaults_and_only_flags_with_an_effect() {
         let help = help(ProgramName::Kelson);
         assert!(help.contains("kelson apiserver [flags]") && help.contains("(default Node,RBAC)"), "{help}");
-        assert!(!help.contains("--profiling") && help.contains("--service-account-signing-endpoint"), "{help}");
+        assert!(
+            !help.contains("--contention-profiling") && help.contains("--service-account-signing-endpoint"),
+            "{help}"
+        );
     }
 
     #[test]

@@ -2,35 +2,32 @@
 //! `W0102 15:04:05.000000   1234 file.rs:12] text`.
 
 use std::fmt;
-use std::io::IsTerminal;
 
 use anyhow::Result;
-use kelson_process::log_filter;
+use kelson_process::{log, log_filter};
 use time::OffsetDateTime;
 use tracing::{Event, Level, Subscriber};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::Layer;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
 
 use super::values::FlagValues;
 
-/// klog verbosity from which debug and trace events are shown.
-const DEBUG: i64 = 4;
-const TRACE: i64 = 8;
-
 /// Starts logging by `--log`, `--v` and `--logging-format`.
 ///
 /// # Errors
 /// If the filter is invalid, or logging has started already.
 pub fn install(values: &FlagValues) -> Result<()> {
-    let builder = tracing_subscriber::fmt().with_env_filter(filter(values)?).with_writer(std::io::stderr);
-    let installed = match values.text("logging-format").as_str() {
-        "json" => builder.with_ansi(false).json().try_init(),
-        _ if values.is_kelson() => builder.with_ansi(std::io::stderr().is_terminal()).try_init(),
-        _ => builder.with_ansi(false).event_format(Klog).try_init(),
-    };
-    installed.map_err(anyhow::Error::from_boxed)
+    let filter = filter(values);
+    let plain = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false);
+    match (values.text("logging-format").as_str(), values.is_kelson()) {
+        // `kelson apiserver` was released with these fields.
+        ("json", true) => log::install(&filter, plain.json().boxed()),
+        ("json", false) => log::install_json(&filter),
+        (_, true) => log::install_text(&filter),
+        (_, false) => log::install(&filter, plain.event_format(Klog).boxed()),
+    }
 }
 
 /// Warns of flags that are deprecated or have no effect.
@@ -43,21 +40,14 @@ pub fn warn_of_flags(values: &FlagValues) {
     }
 }
 
-fn filter(values: &FlagValues) -> Result<EnvFilter> {
+fn filter(values: &FlagValues) -> String {
     if values.is_set("log") {
-        return log_filter::parse(&values.text("log"));
+        return values.text("log");
     }
     if values.is_kelson() && !values.is_set("v") {
-        return log_filter::parse(std::env::var(log_filter::VARIABLE).as_deref().unwrap_or(log_filter::DEFAULT));
+        return std::env::var(log_filter::VARIABLE).unwrap_or_else(|_| log_filter::DEFAULT.into());
     }
-    let level = match values.number("v") {
-        TRACE.. => "trace",
-        DEBUG.. => "debug",
-        _ => "info",
-    };
-    // Connections and frames of libraries are of interest at the highest verbosity only.
-    let libraries = if level == "trace" { "debug" } else { "warn" };
-    Ok(EnvFilter::try_new(format!("{libraries},kelson={level},kelson_kube={level}"))?)
+    log::filter_of_verbosity(values.number("v")).into()
 }
 
 /// klog's text format.

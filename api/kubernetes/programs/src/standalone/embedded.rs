@@ -21,7 +21,8 @@ const OWNED: &[&str] = &[
 ];
 
 fn is_owned(name: &str) -> bool {
-    embedded::is_among(name, OWNED) || name != "feature-gates" && SHARED_FLAGS.iter().any(|flag| flag.name == name)
+    let is_shared = SHARED_FLAGS.iter().any(|flag| flag.name == name);
+    embedded::is_among(name, OWNED) || is_shared && !matches!(name, "feature-gates" | "profiling")
 }
 
 /// Checks that one flag of the controllers, as `NAME=VALUE`, may be given and has an effect.

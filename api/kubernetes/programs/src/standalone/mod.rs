@@ -8,6 +8,7 @@ mod embedded;
 mod features;
 mod metrics;
 mod pages;
+mod profiling;
 mod scheduler;
 mod serving;
 mod shared_flags;
@@ -22,6 +23,7 @@ pub use features::{
     component_gates, controller_features, kubelet_gates, parse_gates, reads_gate, scheduler_features, served_gates,
     server_controller_gates, wait_for_gates, with_named_gates,
 };
+pub use profiling::enable_server_profiling;
 
 use crate::flags::run::{run_as_upstream, with_flags};
 use crate::flags::table::{FlagEffect, Program};
@@ -41,6 +43,7 @@ fn main(program: Program, arguments: &[String], run: impl AsyncFnOnce(&FlagValue
     with_flags(program, arguments, |values| {
         run_as_upstream(values, || {
             check(values)?;
+            profiling::enable(values)?;
             let runtime = kelson_process::runtime::for_clients()?;
             let ended = runtime.block_on(run(values));
             // Blocking tasks that still wait for a name server must not delay the end.

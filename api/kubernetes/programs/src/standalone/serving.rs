@@ -14,6 +14,7 @@ use kelson_common::tasks::Tasks;
 use kelson_kube::pki::{Authority, Identity, ServerTls, TlsOptions};
 use kelson_process::listen;
 use kelson_process::status::{self, Client, Metrics};
+use kelson_wire::debug_pages;
 use kelson_wire::kube::{Body, full};
 use kelson_wire::serve::{ConnectionLimits, ResponseFuture};
 use tokio::net::{TcpListener, TcpStream};
@@ -129,9 +130,10 @@ async fn connection(stream: TcpStream, client: Client, routes: Arc<Routes>) {
         let routes = routes.clone();
         let user = user.clone();
         let client = client.clone();
-        let (request, _) = request.into_parts();
+        let (request, body) = request.into_parts();
         Box::pin(async move {
             match routes.access.check(user, &request).await {
+                Ok(()) if debug_pages::is_served(request.uri.path()) => debug_pages::answer(&request, body).await,
                 Ok(()) => match routes.pages.answer(&request) {
                     Some(page) => page.map(full),
                     None => client.answer(&request.method, request.uri.path(), &routes.metrics).await,

@@ -18,7 +18,7 @@ pub const SHARED_FLAGS: &[Flag] = &[
     flag(Generic, "feature-gates", Switches, "", Same, "Feature gates, as NAME=BOOL. One without effect causes a warning."),
     flag(Generic, "emulated-version", List, "", Same, "Version whose behaviour and default gates apply, such as 1.35."),
     flag(Generic, "min-compatibility-version", List, "", Nothing, "Oldest version that the emulated one stays compatible with."),
-    flag(Generic, "profiling", Bool, "true", Nothing, "Serves /debug/pprof."),
+    flag(Generic, "profiling", Bool, "true", Same, "Serves CPU profiles at /debug/pprof/profile, and sets the verbosity at /debug/flags/v."),
     flag(Generic, "contention-profiling", Bool, "false", Nothing, "Profiles locks."),
 
     flag(Election, "leader-elect", Bool, "true", Same, "Works only while it holds a lease, so that several processes may run."),

@@ -4,6 +4,7 @@ mod cordons;
 mod health;
 mod keys;
 mod kubernetes;
+mod log;
 mod members;
 mod nodes;
 mod refusal;
@@ -31,7 +32,7 @@ use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
 use crate::key_management::status::own_uses;
 use crate::keys::RotationKind;
 use crate::protocol::{
-    BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, MAX_BODY_BYTES, METRICS_PATH,
+    BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, LOG_PATH, MAX_BODY_BYTES, METRICS_PATH,
     MOVE_CHECK_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
 };
 use crate::{monitoring, progress};
@@ -154,6 +155,11 @@ impl Routes {
                 let slow = |_| Refusal::conflict("the backup takes long, and continues: see `kelson server backups`");
                 let made = tokio::time::timeout(BACKUP_WAIT, context.backups.back_up()).await.map_err(slow)?;
                 json(&made.map_err(failed)?)
+            }
+            (Method::GET, LOG_PATH, None) => require(user, MASTERS).and_then(|_| json(&log::filter()?)),
+            (Method::PUT, LOG_PATH, None) => {
+                let user = require(user, MASTERS)?;
+                json(&log::change(user, read_body(request).await?)?)
             }
             (Method::GET, KEYS_PATH, None) => {
                 require(user, MASTERS)?;

@@ -7,9 +7,12 @@ pub(crate) mod response;
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
+use http_body_util::Full;
 use kelson_engine::Alarm;
+use kelson_wire::debug_pages;
 use tonic::body::Body;
 
 use crate::context::Context;
@@ -24,6 +27,10 @@ use response::{TEXT, answer, not_found, only, version};
 pub(crate) async fn serve(context: &Context, request: &Request<()>) -> Response<Body> {
     let path = request.uri().path();
     let query = request.uri().query().unwrap_or_default();
+    if context.options.pprof && debug_pages::is_profile(path) {
+        let page = debug_pages::call(request.method(), request.uri(), Bytes::new()).await;
+        return page.map(|content| Body::new(Full::new(content)));
+    }
     let checks = checks(path);
     if checks.is_none() && !matches!(path, "/health" | "/version" | "/metrics" | "/debug/vars") {
         return not_found();

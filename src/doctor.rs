@@ -2,11 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
+use kelson_doctor::bundle::{self, BundleSources};
 use kelson_doctor::{Finding, Severity, cluster, machine};
 use kelson_node::RuntimeEndpoint;
-use kelson_server::DataDir;
+use kelson_server::{DataDir, config_file};
 use kelson_wire::kube::RestConfig;
 
 use crate::output::{self, OutputFormat};
@@ -39,6 +40,16 @@ pub struct DoctorOptions {
     peer_port: u16,
     #[arg(long, short = 'o', value_enum, default_value_t)]
     output: OutputFormat,
+    /// Also write a support bundle to this new file: a .tar.gz with settings, health, metrics, logs and a CPU profile,
+    /// without secrets.
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+    /// The server's configuration file, for the bundle [default: /etc/kelson/server.yaml].
+    #[arg(long, value_name = "FILE", requires = "bundle")]
+    config: Option<PathBuf>,
+    /// Further log for the bundle, such as that of a server outside systemd.
+    #[arg(long, value_name = "FILE", requires = "bundle")]
+    log_file: Vec<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -48,8 +59,11 @@ enum Part {
     Cluster,
 }
 
-/// Prints the findings, and fails if one has failed.
+/// Prints the findings. Fails if one has failed, unless they go into a bundle.
 pub async fn run(options: DoctorOptions) -> Result<()> {
+    if let Some(file) = &options.bundle {
+        ensure!(file.symlink_metadata().is_err(), "{} exists: give --bundle a new file", file.display());
+    }
     let server = DataDir::new(&options.data_dir);
     // A folder that only root may read counts as used.
     let exists = |path: &Path| path.try_exists().unwrap_or(true);
@@ -64,6 +78,7 @@ pub async fn run(options: DoctorOptions) -> Result<()> {
         (false, false) => vec![Part::Server, Part::Node],
     };
     let mut findings = Vec::new();
+    let mut sources = bundle_sources(&options, &server, &parts, node_dir.as_deref());
     if parts != [Part::Cluster] {
         findings.push(machine::clock());
     }
@@ -80,15 +95,55 @@ pub async fn run(options: DoctorOptions) -> Result<()> {
         let config = RestConfig::load(&options.kubeconfig.unwrap_or_else(|| server.admin_kubeconfig()));
         let config =
             config.map_err(|error| anyhow::anyhow!("{error}; run this as root on a server, or set --kubeconfig"));
-        findings.extend(cluster::check_context(&config?, is_on_node).await);
+        match config {
+            Ok(config) => {
+                findings.extend(cluster::check_context(&config, is_on_node).await);
+                sources.cluster = Some(Ok(config));
+            }
+            Err(error) if options.bundle.is_some() => sources.cluster = Some(Err(error.to_string())),
+            Err(error) => return Err(error),
+        }
     }
     match options.output {
         OutputFormat::Json => output::print_json(&findings)?,
         OutputFormat::Table => print(&findings),
     }
+    if let Some(file) = &options.bundle {
+        let missing = bundle::write(file, &sources, &findings).await;
+        for part in missing.with_context(|| format!("cannot write {}", file.display()))? {
+            eprintln!("not collected: {part}");
+        }
+        eprintln!("wrote {}; read it before you pass it on", file.display());
+        return Ok(());
+    }
     let failed = findings.iter().filter(|finding| finding.severity == Severity::Failed).count();
     ensure!(failed == 0, "{failed} of {} checks failed", findings.len());
     Ok(())
+}
+
+/// The files of this machine for a bundle.
+fn bundle_sources(options: &DoctorOptions, server: &DataDir, parts: &[Part], node_dir: Option<&Path>) -> BundleSources {
+    let mut sources = BundleSources::default();
+    if options.bundle.is_none() {
+        return sources;
+    }
+
+    let config = options.config.as_deref().unwrap_or(Path::new(kelson_install::SERVER_FILE));
+    sources.secret_files = vec![server.token(), config.with_file_name("server.env"), config.with_file_name("node.env")];
+    sources.log_files.clone_from(&options.log_file);
+    sources.server_dir = parts.contains(&Part::Server).then(|| server.path().to_owned());
+    sources.node_dir = node_dir.filter(|_| parts.contains(&Part::Node)).map(Path::to_owned);
+    if options.config.is_some() || (sources.server_dir.is_some() && config.exists()) {
+        sources.server_arguments = Some(configured_arguments(config));
+    }
+    sources
+}
+
+/// The error leaves out the parser's message, which can quote the file.
+fn configured_arguments(config: &Path) -> Result<Vec<String>, String> {
+    let text = std::fs::read(config).map_err(|error| format!("{}: {error}", config.display()))?;
+    let settings = config_file::parse(&text).map_err(|_| format!("{} is malformed", config.display()))?;
+    Ok(settings.into_iter().flat_map(|setting| setting.arguments).collect())
 }
 
 fn print(findings: &[Finding]) {

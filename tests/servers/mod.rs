@@ -6,6 +6,7 @@ mod admission;
 mod credentials;
 mod custom_ca;
 pub mod data;
+mod diagnosis;
 pub mod fixture;
 pub mod machine;
 mod monitoring;

@@ -13,6 +13,7 @@ mod run;
 pub(crate) mod serving;
 mod settings;
 mod store;
+pub mod trial;
 mod validate;
 
 use std::process::ExitCode;

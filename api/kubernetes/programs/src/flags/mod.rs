@@ -9,3 +9,4 @@ pub mod table;
 pub mod tool;
 pub mod value;
 pub(crate) mod values;
+pub(crate) mod warnings;

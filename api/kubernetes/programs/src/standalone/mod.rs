@@ -12,6 +12,7 @@ mod profiling;
 mod scheduler;
 mod serving;
 mod shared_flags;
+pub mod trial;
 
 use std::process::ExitCode;
 

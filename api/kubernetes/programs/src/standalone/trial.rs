@@ -1,0 +1,36 @@
+//! The first part of a start of `kube-controller-manager` or `kube-scheduler`: flags and files, without a connection.
+//!
+//! Each function returns the warnings that the program would log, or the error with which it would end.
+
+use anyhow::{Result, anyhow};
+
+use super::connection::kubeconfig;
+use super::features::{self, is_controller_gate, is_scheduler_gate};
+use super::{check, controller_manager, scheduler};
+use crate::flags::table::Program;
+use crate::flags::values::FlagValues;
+use crate::flags::{commandline, log, warnings};
+
+pub fn of_controller_manager(arguments: &[String]) -> Result<Vec<String>> {
+    try_start(controller_manager::PROGRAM, arguments, |values| {
+        features::from_flags(values, is_controller_gate)?;
+        controller_manager::settings(values)?;
+        kubeconfig(values, &values.text("kubeconfig")).map(drop)
+    })
+}
+
+pub fn of_scheduler(arguments: &[String]) -> Result<Vec<String>> {
+    try_start(scheduler::PROGRAM, arguments, |values| {
+        features::from_flags(values, is_scheduler_gate)?;
+        scheduler::configuration(values).map(drop)
+    })
+}
+
+fn try_start(program: Program, arguments: &[String], read: fn(&FlagValues) -> Result<()>) -> Result<Vec<String>> {
+    let values = commandline::parse(program, arguments).map_err(|mistake| anyhow!("{mistake}"))?;
+    warnings::collect(|| {
+        log::warn_of_flags(&values);
+        check(&values)?;
+        read(&values)
+    })
+}

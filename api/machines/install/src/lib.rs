@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`deploy`], [`masters`] | a new cluster from a model, on other machines or as processes on this one |
 //! | [`upgrade`] | new packages for a running cluster, one machine at a time |
-//! | `remote` | what both need: SSH, packages, and the operations on one machine |
+//! | [`adopt`] | Kelson in place of the control plane of a kubeadm cluster, and the way back |
+//! | `remote` | what these need: SSH, packages, and the operations on one machine |
 //! | `installation`, `uninstall` | the servers and nodes of this machine, their stop and their removal |
 //! | `join`, `node_identity`, `address` | the start of a worker; the name and the address of a machine |
 //! | `local_node` | the node of `kelson dev` |
@@ -15,6 +16,7 @@
 //! This crate is internal: its items can change in any release.
 
 mod address;
+pub mod adopt;
 pub mod deploy;
 mod installation;
 mod join;

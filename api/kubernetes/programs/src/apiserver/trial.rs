@@ -35,7 +35,8 @@ pub async fn start(arguments: &[String], audit_log: &Path) -> Result<ApiTrial> {
     warnings.extend(features::without_effect(&values).iter().map(|value| format!("Flag {value} has no effect here")));
 
     let address = values.text("advertise-address").parse().unwrap_or(Ipv4Addr::LOCALHOST.into());
-    let mut config = settings::config(&values, None, SocketAddr::new(address, values.number("secure-port").try_into()?))?;
+    let mut config =
+        settings::config(&values, None, SocketAddr::new(address, values.number("secure-port").try_into()?))?;
     // Without this flag, a certificate would be written.
     if values.is_set("tls-cert-file") {
         let identity = certificates::serving_identity(&values, None, &config)?;

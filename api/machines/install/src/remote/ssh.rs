@@ -9,7 +9,7 @@ use std::process::Stdio;
 use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{sleep, timeout};
@@ -81,9 +81,14 @@ impl FromStr for Destination {
     }
 }
 
+impl Destination {
+    /// Scripts run here, without ssh. No text is parsed as this destination.
+    pub(crate) const LOCAL: Destination = Destination(String::new());
+}
+
 impl fmt::Display for Destination {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
+        formatter.write_str(if *self == Destination::LOCAL { "this machine" } else { &self.0 })
     }
 }
 
@@ -120,6 +125,33 @@ impl Ssh {
         sent?;
         let (_, own) = output.split_once(MARKER).context("the login has not run the command: it needs a shell")?;
         Ok(own.into())
+    }
+
+    /// Runs a script whose output is the input of a script on `target`. The data is stored nowhere in between.
+    pub async fn pipe(&self, script: &str, target: &Ssh, target_script: &str) -> Result<()> {
+        let mut source = self.spawn()?;
+        let mut sink = target.spawn()?;
+        let mut request = source.stdin.take().context("the input of ssh")?;
+        let mut data = BufReader::with_capacity(1 << 20, source.stdout.take().context("the output of ssh")?);
+        let mut input = sink.stdin.take().context("the input of ssh")?;
+        let send = async move {
+            request.write_all(frame(script).as_bytes()).await?;
+            drop(request);
+            let mut greeting = Vec::new();
+            while !greeting.ends_with(MARKER.as_bytes()) {
+                ensure!(greeting.len() as u64 <= MAX_OUTPUT_BYTES, "the login has not run the command");
+                greeting.push(data.read_u8().await?);
+            }
+            input.write_all(frame(target_script).as_bytes()).await?;
+            tokio::io::copy_buf(&mut data, &mut input).await?;
+            Ok(())
+        };
+
+        let exchange = timeout(TIMEOUT, async { tokio::join!(send, self.output(source), target.output(sink)) }).await;
+        let (sent, read, written) =
+            exchange.with_context(|| format!("{} has not finished in time", self.destination))?;
+        // A failure of the target breaks the pipe of the source.
+        written.and(read).and(sent)
     }
 
     /// Starts a script, and returns when it has printed the line `held`. It then gets a byte at each [`HEARTBEAT`].
@@ -186,6 +218,11 @@ impl Ssh {
 
     fn spawn(&self) -> Result<Child> {
         let mut command = self.command("-T");
+        if self.destination == Destination::LOCAL {
+            // As on other machines, Ctrl-C does not reach the script.
+            command = Command::new("sh");
+            command.arg("-c").process_group(0);
+        }
         command.arg(BOOTSTRAP).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().context("cannot run ssh (install the package openssh-client)")
     }

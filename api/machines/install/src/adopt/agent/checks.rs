@@ -1,0 +1,156 @@
+//! Findings about one machine. Kelson's own programs judge the flags, as they would at their start.
+
+use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use kelson_kube::FeatureGates;
+use kelson_programs::apiserver::trial::{self, ApiTrial};
+use kelson_programs::standalone::trial::{of_controller_manager, of_scheduler};
+use kelson_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse};
+
+use super::local::{LocalMachine, MANIFESTS};
+use super::pods;
+use crate::adopt::layout::{
+    API_SERVER, CLIENT_PORT, CONTROLLER_MANAGER, Direction, ETCD, KUBERNETES, METRICS_PORT, PEER_PORT, SCHEDULER,
+    TLS_FLAGS, host_and_port,
+};
+use crate::adopt::protocol::Finding::{self, Blocker, Warning};
+use crate::adopt::protocol::Layout;
+use crate::adopt::static_pod::{StaticPod, split_flag};
+
+/// Flags of etcd that hide its settings, keep data elsewhere, or restrict clients in a way that a relay cannot.
+const REFUSED_FLAGS: [&str; 8] = [
+    "client-cert-allowed-hostname",
+    "client-crl-file",
+    "config-file",
+    "cors",
+    "force-new-cluster",
+    "host-whitelist",
+    "listen-client-http-urls",
+    "wal-dir",
+];
+
+pub async fn of_programs(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
+    let minor = local.manifests[API_SERVER].pod.image_minor()?;
+    let oldest = FeatureGates::OLDEST_MINOR;
+    let newest = FeatureGates::NEWEST_MINOR;
+    if !(oldest..=newest).contains(&minor) {
+        return Ok(vec![Blocker(format!("Kelson serves Kubernetes 1.{oldest} to 1.{newest}, and not 1.{minor}"))]);
+    }
+    let planner = local.planner();
+    let adopted = match planner.member(Direction::FromEtcd).and_then(|_| planner.arrange(Layout::Adopted)) {
+        Ok(adopted) => adopted,
+        Err(error) => return Ok(vec![Blocker(format!("{error:#}"))]),
+    };
+
+    let mut findings = of_store(local, &adopted[ETCD].pod);
+    findings.extend(check_store_urls(local, &adopted[API_SERVER].pod).err().map(blocker));
+    let scratch = tempfile::tempdir()?;
+    for name in KUBERNETES {
+        let pod = &adopted[name].pod;
+        let tried = match name {
+            CONTROLLER_MANAGER => of_controller_manager(&host_arguments(pod)),
+            SCHEDULER => of_scheduler(&host_arguments(pod)),
+            _ => try_api_server(pod, scratch.path()).await.map(|trial| trial.warnings),
+        };
+        match tried {
+            Ok(warnings) => findings.extend(warnings.iter().map(|warning| Warning(format!("{name}: {warning}")))),
+            Err(error) if has_moved_file(&local.manifests[name].pod.original()?, &error) => {
+                findings.push(Warning(format!("{name}: only its pod can read all its files: {error:#}")));
+            }
+            Err(error) => findings.push(Blocker(format!("{name}: {error:#}"))),
+        }
+    }
+    Ok(findings)
+}
+
+fn blocker(error: anyhow::Error) -> Finding {
+    Blocker(format!("{error:#}"))
+}
+
+fn of_store(local: &LocalMachine<'_>, store: &StaticPod) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for flag in REFUSED_FLAGS.iter().filter(|flag| local.etcd.flag(flag).is_some()) {
+        findings.push(Blocker(format!("etcd: --{flag} is not adopted: remove it, or use `kelson migrate`")));
+    }
+    for flag in TLS_FLAGS.iter().filter(|flag| local.etcd.flag(flag).is_some()) {
+        findings.push(Warning(format!("etcd: --{flag} does not apply from the cut-over until the store has moved")));
+    }
+    match kelson_store::check_flags(&store.command()[1..]) {
+        Ok(idle) => findings.extend(idle.iter().map(|flag| Warning(format!("etcd: Flag --{flag} has no effect here")))),
+        Err(why) => findings.push(Blocker(format!("etcd: {why}"))),
+    }
+    findings
+}
+
+fn check_store_urls(local: &LocalMachine<'_>, api_server: &StaticPod) -> Result<()> {
+    let (_, own_port) = host_and_port(&local.member.client_url)?;
+    let mut known = vec![("127.0.0.1", own_port), ("::1", own_port), ("localhost", own_port)];
+    for member in &local.request.members {
+        known.push(host_and_port(&member.client_url)?);
+    }
+    for url in api_server.required_flag("etcd-servers")?.split(',') {
+        ensure!(known.contains(&host_and_port(url)?), "{url} in --etcd-servers is external: use `kelson migrate`");
+    }
+    Ok(())
+}
+
+/// The flags of a pod, with the paths that their files have on the machine.
+fn host_arguments(pod: &StaticPod) -> Vec<String> {
+    let translate = |word: String| {
+        let (name, value) = split_flag(&word);
+        let translated = pod.host_path(value).map(|path| format!("--{name}={}", path.display()));
+        translated.unwrap_or(word)
+    };
+    pod.command().into_iter().skip(1).map(translate).collect()
+}
+
+/// Whether a start has failed at a path that is another one on the machine, for example one in a configuration file.
+fn has_moved_file(pod: &StaticPod, error: &anyhow::Error) -> bool {
+    let text = format!("{error:#}");
+    let is_moved = |path: &&str| pod.host_path(path).as_deref() != Some(Path::new(path));
+    let mounts = pod.container().volume_mounts().iter().map(|mount| mount.mount_path());
+    mounts.filter(is_moved).any(|path| text.split([' ', '"', ':']).any(|word| Path::new(word).starts_with(path)))
+}
+
+/// `scratch` gets the audit log.
+pub async fn try_api_server(pod: &StaticPod, scratch: &Path) -> Result<ApiTrial> {
+    trial::start(&host_arguments(pod), &scratch.join("audit.log")).await
+}
+
+pub async fn of_machine(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
+    let mut findings = Vec::new();
+    let health = pods::check_ready(local).await.map_err(|error| error.context("the control plane is not ready"));
+    let checked = if health.is_ok() { check_etcd(local).await } else { health };
+    findings.extend(checked.err().map(blocker));
+
+    for port in [CLIENT_PORT, PEER_PORT, METRICS_PORT] {
+        if let Err(error) = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)) {
+            findings.push(Blocker(format!("Kelson's store needs the port {port}: {error}")));
+        }
+    }
+    if local.data_dir().exists() {
+        findings.push(Blocker(format!("{} is left from an earlier store: move it away", local.data_dir().display())));
+    }
+
+    // The kubelet runs each file whose name does not begin with a dot, also a backup copy.
+    for entry in fs::read_dir(MANIFESTS)? {
+        let entry = entry?;
+        let file = entry.file_name().to_string_lossy().into_owned();
+        let Some(pod) = fs::read(entry.path()).ok().and_then(|text| StaticPod::parse_any(&text).ok()) else { continue };
+        let name = pod.name();
+        if local.manifests.contains_key(name) && file != format!("{name}.yaml") && !file.starts_with('.') {
+            findings.push(Blocker(format!("{MANIFESTS}/{file} also defines the pod {name}: move it away")));
+        }
+    }
+    Ok(findings)
+}
+
+async fn check_etcd(local: &LocalMachine<'_>) -> Result<()> {
+    let (transfer, _) = local.connect(&local.member.client_url).await?;
+    let listed: AlarmResponse = transfer.unary("/etcdserverpb.Maintenance/Alarm", AlarmRequest::default()).await?;
+    ensure!(listed.alarms.is_empty(), "etcd has an alarm: see `etcdctl alarm list`");
+    local.check_disk(&local.member.client_url).await
+}

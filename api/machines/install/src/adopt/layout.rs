@@ -1,0 +1,203 @@
+//! The manifests of a machine in each [`Layout`]. All are derived from the present ones, without any I/O.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+
+use super::protocol::{Layout, Member, Program};
+use super::static_pod::{StaticPod, minor_of, split_flag};
+
+pub const ETCD: &str = "etcd";
+pub const API_SERVER: &str = "kube-apiserver";
+pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+pub const SCHEDULER: &str = "kube-scheduler";
+pub const KUBERNETES: [&str; 3] = [API_SERVER, CONTROLLER_MANAGER, SCHEDULER];
+/// The pod of Kelson's member while etcd needs its own pod and ports.
+pub const MEMBER: &str = "kelson-store";
+/// The pod that runs the tool of etcd's image once.
+pub const RESTORE: &str = "kelson-restore";
+
+/// The ports of [`MEMBER`]. The peers keep theirs in the pod of etcd, so no move changes the list of members.
+pub const CLIENT_PORT: u16 = 2479;
+pub const PEER_PORT: u16 = 2480;
+pub const METRICS_PORT: u16 = 2481;
+/// Kelson's data directory is inside of etcd's, which is often a disk of its own.
+pub const DATA_FOLDER: &str = "kelson";
+/// Flags that a relay cannot apply. etcd applies them to the relayed connections.
+pub const TLS_FLAGS: [&str; 3] = ["cipher-suites", "tls-max-version", "tls-min-version"];
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Manifest {
+    pub pod: StaticPod,
+    /// Whether it is in the kubelet's folder.
+    pub is_active: bool,
+}
+
+/// By the names of the pods. Only [`MEMBER`] can be absent.
+pub type Manifests = BTreeMap<&'static str, Manifest>;
+
+/// The side to which the member beside etcd moves the data.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Direction {
+    FromEtcd,
+    ToEtcd,
+}
+
+/// Derives the pods of one machine.
+pub struct Planner<'a> {
+    pub present: &'a Manifests,
+    pub program: &'a Program,
+    pub members: &'a [Member],
+}
+
+impl Planner<'_> {
+    pub fn arrange(&self, layout: Layout) -> Result<Manifests> {
+        let mut manifests = self.present.clone();
+        for name in KUBERNETES {
+            let mut pod = self.original(name)?;
+            if name == API_SERVER && matches!(layout, Layout::Relayed | Layout::Leaving) {
+                set_port(&mut pod, "etcd-servers", CLIENT_PORT)?;
+            }
+            if matches!(layout, Layout::Relayed | Layout::Adopted) {
+                if pod.flag("emulated-version").is_none() {
+                    let version = format!("1.{}", pod.image_minor()?);
+                    pod.set_flag("emulated-version", &version)?;
+                }
+                pod.run_kelson(self.program, name)?;
+            }
+            manifests.insert(name, Manifest { pod, is_active: true });
+        }
+
+        match layout {
+            Layout::Original | Layout::Relayed => {}
+            Layout::Adopted => {
+                let mut pod = self.store()?;
+                pod.run_kelson(self.program, ETCD)?;
+                manifests.insert(ETCD, Manifest { pod, is_active: true });
+                manifests.remove(MEMBER);
+            }
+            Layout::Leaving => {
+                manifests.insert(ETCD, Manifest { pod: self.original(ETCD)?, is_active: false });
+                manifests.insert(MEMBER, Manifest { pod: self.member(Direction::ToEtcd)?, is_active: true });
+            }
+        }
+        Ok(manifests)
+    }
+
+    /// Refuses the edits that the original would lose at the cost of data.
+    pub fn original(&self, name: &str) -> Result<StaticPod> {
+        let present = &self.present[name].pod;
+        let original = present.original()?;
+        if !present.runs_kelson() {
+            return Ok(original);
+        }
+
+        if name == ETCD {
+            let expected = data_dir(&original)?;
+            let is_unmoved = present.flag("data-dir") == Some(expected.as_str());
+            ensure!(is_unmoved, "the store's --data-dir was changed: move its data to {expected}, and name that again");
+        } else if let Some(emulated) = present.flag("emulated-version").and_then(minor_of) {
+            let is_served = emulated <= original.image_minor()?;
+            ensure!(is_served, "{name} serves Kubernetes 1.{emulated}: name an image of that version in its manifest");
+        }
+        Ok(original)
+    }
+
+    /// The pod of etcd with the flags for Kelson's store.
+    fn store(&self) -> Result<StaticPod> {
+        let mut pod = self.original(ETCD)?;
+        // etcd 3.6 has renamed these flags of 3.5.
+        for word in pod.command() {
+            let (old, value) = split_flag(&word);
+            let value = if word.contains('=') { value } else { "true" };
+            match old.strip_prefix("experimental-") {
+                Some("initial-corrupt-check") => {
+                    pod.replace_flag(old, "feature-gates", &format!("InitialCorruptCheck={value}"))?;
+                }
+                Some(name) if kelson_store::FLAGS.iter().any(|flag| flag.name == name) => {
+                    pod.replace_flag(old, name, value)?;
+                }
+                _ => {}
+            }
+        }
+
+        let directory = data_dir(&pod)?;
+        pod.set_flag("data-dir", &directory)?;
+        set_port(&mut pod, "listen-peer-urls", PEER_PORT)?;
+        set_port(&mut pod, "initial-advertise-peer-urls", PEER_PORT)?;
+        let peer = |member: &Member| Ok(format!("{}={}", member.name, with_port(&member.peer_url, PEER_PORT)?));
+        let peers: Vec<String> = self.members.iter().map(peer).collect::<Result<_>>()?;
+        pod.set_flag("initial-cluster", &peers.join(","))?;
+        // A member that has lost its data must not found an empty cluster.
+        pod.set_flag("initial-cluster-state", "existing")?;
+        Ok(pod)
+    }
+
+    /// The pod [`MEMBER`].
+    pub fn member(&self, direction: Direction) -> Result<StaticPod> {
+        let mut store = self.store()?;
+        let own = member_of(&self.original(ETCD)?)?;
+        set_port(&mut store, "listen-client-urls", CLIENT_PORT)?;
+        set_port(&mut store, "advertise-client-urls", CLIENT_PORT)?;
+        if store.flag("listen-metrics-urls").is_some() {
+            set_port(&mut store, "listen-metrics-urls", METRICS_PORT)?;
+        }
+
+        let others = self.members.iter().filter(|member| member.name != own.name);
+        let urls: Vec<&str> = std::iter::once(&own).chain(others).map(|member| member.client_url.as_str()).collect();
+        let mut command = vec!["kelson".to_owned(), "migrate".to_owned()];
+        match direction {
+            Direction::FromEtcd => command.extend(["--follow".to_owned(), format!("--from={}", urls.join(","))]),
+            Direction::ToEtcd => command.push(format!("--to={}", urls.join(","))),
+        }
+        // kubeadm's certificate for peers is also one for clients.
+        for (option, flag) in [("cacert", "trusted-ca-file"), ("cert", "peer-cert-file"), ("key", "peer-key-file")] {
+            command.push(format!("--{option}={}", store.required_flag(flag)?));
+        }
+        command.push("--".into());
+        let is_applicable = |word: &String| direction == Direction::ToEtcd || !TLS_FLAGS.contains(&split_flag(word).0);
+        command.extend(store.command().into_iter().skip(1).filter(is_applicable));
+
+        let mut pod = store.companion(MEMBER);
+        pod.set_command(command);
+        pod.run_kelson(self.program, "kelson")?;
+        // The cut-over must see which processes are connected to etcd.
+        pod.pod_mut().spec_mut().set_host_pid(direction == Direction::FromEtcd);
+        Ok(pod)
+    }
+}
+
+fn data_dir(etcd: &StaticPod) -> Result<String> {
+    Ok(format!("{}/{DATA_FOLDER}", etcd.required_flag("data-dir")?.trim_end_matches('/')))
+}
+
+pub fn member_of(etcd: &StaticPod) -> Result<Member> {
+    let only_url = |flag: &str| {
+        let url = etcd.required_flag(flag)?;
+        ensure!(url.starts_with("https://") && !url.contains(','), "--{flag} of etcd must be one https:// URL");
+        Ok(url.to_owned())
+    };
+    Ok(Member {
+        name: etcd.required_flag("name")?.into(),
+        client_url: only_url("advertise-client-urls")?,
+        peer_url: only_url("initial-advertise-peer-urls")?,
+    })
+}
+
+/// The host of a URL, without the brackets of an IPv6 address, and its port.
+pub fn host_and_port(url: &str) -> Result<(&str, u16)> {
+    let parts = url.split_once("://").and_then(|(_, address)| address.trim_end_matches('/').rsplit_once(':'));
+    let parsed = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
+    parsed.with_context(|| format!("{url} is no URL with a host and a port"))
+}
+
+pub fn with_port(url: &str, port: u16) -> Result<String> {
+    host_and_port(url)?;
+    Ok(format!("{}:{port}", url.rsplit_once(':').unwrap_or_default().0))
+}
+
+fn set_port(pod: &mut StaticPod, flag: &str, port: u16) -> Result<()> {
+    let urls: Vec<String> =
+        pod.required_flag(flag)?.split(',').map(|url| with_port(url, port)).collect::<Result<_>>()?;
+    pod.set_flag(flag, &urls.join(","))
+}

@@ -94,6 +94,8 @@ pub enum Command {
     Snapshot(crate::snapshot::Snapshot),
     /// Move from etcd; with --follow, while its clients go on.
     Migrate(crate::snapshot::MigrateOptions),
+    /// Replace the control plane of a kubeadm cluster, or go back.
+    Adopt(crate::adopt::AdoptFlags),
     /// Set up envtest to use Kelson.
     Envtest(crate::envtest::Envtest),
     /// Set up a project to use Kelson as kind and setup-envtest.

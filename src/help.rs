@@ -15,7 +15,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["cluster", "dev", "run", "envtest", "tools", "kind", "docker", "setup-envtest", "stack"],
     ),
     ("Find bugs in an operator", &["check", "chaos"]),
-    ("Replace etcd or the control plane", &["store", "migrate", "snapshot", "apiserver", "controllers", "nodesim"]),
+    (
+        "Replace etcd or the control plane",
+        &["adopt", "store", "migrate", "snapshot", "apiserver", "controllers", "nodesim"],
+    ),
     ("Schedule pods and share GPUs", &["scheduler", "explain", "replay"]),
     ("Run a cluster on your own machines", &["server", "node", "deploy", "doctor", "uninstall"]),
     ("Run AKS scripts offline", &["cloud", "vm"]),

@@ -32,6 +32,8 @@ mod stack;
 mod uninstall;
 mod vm;
 
+mod adopt;
+
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
@@ -196,6 +198,7 @@ fn start(cli: Cli) -> Result<()> {
             Command::Logs(options) => logs::run(&options),
             Command::Portal(command) => portal::run(command).await,
             Command::Stack(options) => stack::run(options).await,
+            Command::Adopt(flags) => adopt::run(flags).await,
             Command::Deploy(options) => deploy::run(options).await,
             Command::Snapshot(command) => snapshot::run(command).await,
             Command::Migrate(options) => snapshot::migrate(options).await,

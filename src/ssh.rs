@@ -1,4 +1,4 @@
-//! The flags for SSH of `kelson deploy` and `kelson server upgrade`.
+//! The flags for SSH of `kelson adopt`, `kelson deploy` and `kelson server upgrade`.
 
 use std::path::PathBuf;
 

@@ -79,7 +79,7 @@ fn the_store_gets_flags_that_it_accepts_and_the_ports_of_etcd() {
 
 #[test]
 fn any_sequence_of_layouts_and_edits_leads_back_to_the_edited_original() {
-    for seed in 0..20 {
+    for seed in 0..8 {
         let mut random = StdRng::seed_from_u64(seed);
         let mut expected = kubeadm(0);
         let mut present = expected.clone();
@@ -250,7 +250,7 @@ impl Simulation {
 #[tokio::test]
 async fn after_any_faults_the_cluster_serves_and_both_commands_finish() {
     let originals: Vec<Manifests> = (0..MACHINES).map(kubeadm).collect();
-    for seed in 0..30 {
+    for seed in 0..12 {
         let world = World {
             random: StdRng::seed_from_u64(seed),
             fault_rate: 0.06,

@@ -1,0 +1,51 @@
+//! The flags of `kelson adopt`.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::Args;
+use kelson_install::Destination;
+use kelson_install::adopt::{self, AdoptOptions};
+use kelson_process::interval;
+
+use crate::ssh::{SshFlags, named_destination};
+
+#[derive(Args)]
+pub struct AdoptFlags {
+    /// One machine of the control plane [default: this one].
+    #[arg(value_name = "[USER@]HOST")]
+    machine: Option<Destination>,
+    /// Print what Kelson would not support, and change nothing.
+    #[arg(long, conflicts_with = "revert")]
+    dry_run: bool,
+    /// Go back to etcd and Kubernetes' programs, with all writes.
+    #[arg(long)]
+    revert: bool,
+    /// How long a pod may take to become ready, and the store to copy etcd.
+    #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = interval::parse_positive)]
+    ready_timeout: Duration,
+    /// Give up a cut-over that stops writes for longer.
+    #[arg(long, default_value = "1500ms", value_name = "DURATION", value_parser = interval::parse_positive)]
+    max_pause: Duration,
+    /// Cut over although other clients than the API servers use etcd. They get errors until the store has etcd's port.
+    #[arg(long, conflicts_with = "revert")]
+    ignore_clients: bool,
+    /// Where ssh reaches a machine [default: the address of its member of etcd].
+    #[arg(long, value_name = "NAME=[USER@]HOST", value_parser = named_destination)]
+    host: Vec<(String, Destination)>,
+    #[command(flatten)]
+    ssh: SshFlags,
+    /// One operation on this machine: started by `kelson adopt`.
+    #[arg(long, hide = true, value_name = "REQUEST")]
+    on_machine: Option<String>,
+}
+
+pub async fn run(flags: AdoptFlags) -> Result<()> {
+    let AdoptFlags { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, host, ssh, on_machine } =
+        flags;
+    if let Some(request) = on_machine {
+        return adopt::on_machine(request).await;
+    }
+    let ssh = ssh.into();
+    adopt::run(AdoptOptions { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, host, ssh }).await
+}

@@ -32,8 +32,6 @@ mod stack;
 mod uninstall;
 mod vm;
 
-mod adopt;
-
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;

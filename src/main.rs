@@ -1,5 +1,6 @@
 //! The `kelson` binary: parses the command line, composes the components, and prints errors on one line.
 
+mod adopt;
 mod bench;
 mod chaos;
 mod check;

@@ -82,10 +82,13 @@ operations! {
     pool_upgrade: region::pool_upgrade,
 }
 
+/// Operations that need real kubelets. The suite `adoption` kills them at their steps.
+const IN_SUITES: &[&str] = &["adopt", "adopt_revert"];
+
 #[test]
 fn each_failpoint_belongs_to_a_row() {
     let steps = driver::all_steps();
     let in_sources = steps.iter().filter_map(|step| step.split_once('/')).map(|(name, _)| name.replace('-', "_"));
-    let in_table = OPERATIONS.iter().map(|name| name.to_string());
+    let in_table = OPERATIONS.iter().chain(IN_SUITES).map(|name| name.to_string());
     assert_eq!(in_sources.collect::<BTreeSet<_>>(), in_table.collect());
 }

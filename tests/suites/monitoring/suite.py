@@ -37,7 +37,11 @@ WATCHDOG = "Watchdog"
 # Rules that build on each other need several evaluations, and the API server's own loops run every 30 s.
 HEALTHY_SECONDS = 75
 FAULT_SECONDS = 240
-SMALL_QUOTA = 24 << 20
+SMALL_QUOTA = 8 << 20
+FILLER_BYTES = 128 << 10
+# Go's runtime, and a series that exists only after an API server has failed a request to itself, as upstream's does
+# at its start.
+EXEMPT = ("go_goroutines", 'rest_client_requests_total{job="apiserver",code=~"5.."}')
 STORE_PORT = 10281
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 DEPLOYMENTS = "/apis/apps/v1/namespaces/default/deployments"
@@ -72,6 +76,9 @@ def workload(cluster: Cluster) -> Iterator[None]:
     labels = {"app": "work"}
     spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
     cluster.create({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "work"}, "spec": spec})
+
+    # One failed read before the first scrape gives the queries for errors a series, and no alert a rate.
+    cluster.status("GET", f"{CONFIG_MAPS}?resourceVersion={1 << 40}&resourceVersionMatch=NotOlderThan")
 
     stop = threading.Event()
     worker = threading.Thread(target=work, args=(cluster, stop))
@@ -142,7 +149,7 @@ class Watch:
         self.check(f"all rules can be evaluated {failed or ''}", not failed)
 
     def check_queries(self, on_kubernetes: list[str]) -> None:
-        wanted = [query for query in on_kubernetes if "go_goroutines" not in query]
+        wanted = [query for query in on_kubernetes if not any(part in query for part in EXEMPT)]
         missing = [query for query in wanted if not prometheus.has_data(query)]
         for query in missing:
             print(f"  no data: {query}")
@@ -174,11 +181,13 @@ class Watch:
     def fill_quota(self, cluster: Programs) -> None:
         """The members get a small quota only now, because the workload's growth would be an alert of its own."""
         cluster.start_members(f"--quota-backend-bytes={SMALL_QUOTA}")
-        poll(lambda: cluster.status("POST", CONFIG_MAPS, {"metadata": {"generateName": "a"}}) == 201, "the store")
+        poll(lambda: cluster.status("GET", "/readyz") == 200, "the store")
         with self.fault("a full quota", "etcdDatabaseQuotaLowSpace"):
-            for _ in range(200):
-                content = {"random": base64.b64encode(os.urandom(256 << 10)).decode()}
-                if cluster.status("POST", CONFIG_MAPS, {"metadata": {"generateName": "a"}, "binaryData": content}) > 400:
+            for _ in range(2 * SMALL_QUOTA // FILLER_BYTES):
+                content = {"random": base64.b64encode(os.urandom(FILLER_BYTES)).decode()}
+                filler = {"metadata": {"generateName": "filler-"}, "binaryData": content}
+                # Other failures are temporary.
+                if cluster.status("POST", CONFIG_MAPS, filler) == 500:
                     break
 
     def check_access(self) -> None:

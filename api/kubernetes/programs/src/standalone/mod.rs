@@ -16,15 +16,15 @@ pub mod trial;
 
 use std::process::ExitCode;
 
-pub use self::metrics::{with_program_metrics, write_program_metrics};
-pub use self::serving::serve_embedded;
 use anyhow::{Result, bail};
 pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
 pub use features::{
     component_gates, controller_features, kubelet_gates, parse_gates, reads_gate, scheduler_features, served_gates,
     server_controller_gates, wait_for_gates, with_named_gates,
 };
+pub use metrics::{with_program_metrics, write_program_metrics};
 pub use profiling::enable_server_profiling;
+pub use serving::serve_embedded;
 
 use crate::flags::run::{run_as_upstream, with_flags};
 use crate::flags::table::{FlagEffect, Program};

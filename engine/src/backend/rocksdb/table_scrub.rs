@@ -53,11 +53,11 @@ impl TableScrub {
         TableScrub { is_direct, db: None, steps: 0, space: 0, next_key: Vec::new(), suspicion: None }
     }
 
-    /// As [`Scrub::step`](crate::backend::Scrub::step).
-    pub fn step(&mut self, database: &Database, bytes: u64) -> Result<Option<u64>, Error> {
+    /// As [`Scrub::step`](crate::backend::Scrub::step). Revisions after the key `newest` are left out.
+    pub fn step(&mut self, database: &Database, newest: &[u8], bytes: u64) -> Result<Option<u64>, Error> {
         let Some(&space) = Space::ALL.get(self.space) else { return Ok(None) };
         let earlier = self.suspicion.take();
-        let failure = match self.read(database, space, bytes) {
+        let failure = match self.read(database, space, newest, bytes) {
             Ok(read) => return Ok(Some(read)),
             Err(failure) => failure,
         };
@@ -74,7 +74,7 @@ impl TableScrub {
     }
 
     /// After an error the next call opens the database again.
-    fn read(&mut self, database: &Database, space: Space, bytes: u64) -> Result<u64, ReadFailure> {
+    fn read(&mut self, database: &Database, space: Space, newest: &[u8], bytes: u64) -> Result<u64, ReadFailure> {
         self.steps += 1;
         let db = match self.db.take().filter(|_| !self.steps.is_multiple_of(STEPS_PER_OPEN)) {
             Some(db) => db,
@@ -95,8 +95,9 @@ impl TableScrub {
         }
         iterator.status()?;
 
-        self.space += usize::from(!iterator.valid());
-        self.next_key = iterator.key().unwrap_or_default().to_vec();
+        let next_key = iterator.key().filter(|key| space != Space::Revisions || *key <= newest);
+        self.space += usize::from(next_key.is_none());
+        self.next_key = next_key.unwrap_or_default().to_vec();
         drop(iterator);
         self.db = Some(db);
         Ok(read)

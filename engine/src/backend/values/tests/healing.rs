@@ -132,6 +132,25 @@ fn a_scrub_finds_a_damaged_table_that_reads_answer_from_their_cache() {
 }
 
 #[test]
+fn a_scrub_ends_although_records_are_written_faster_than_it_reads() {
+    let mut store = Store::new();
+    // The tables take so many steps that they are opened again, with the later records.
+    store.put(&[300; 70], true);
+    store.backend.flush().unwrap();
+    let mut pass = Arc::clone(&store.backend).scrub().unwrap();
+    let mut steps = 0;
+    while pass.step(1).unwrap().is_some() {
+        steps += 1;
+        assert!(steps < 150, "the pass follows the writes");
+        store.put(&[300; 2], true);
+        if steps == 30 {
+            store.backend.flush().unwrap();
+        }
+    }
+    assert!(steps >= 2 * 70, "a record or a value is left out");
+}
+
+#[test]
 fn a_scrub_beside_flushes_and_defragmentations_finds_and_changes_nothing() {
     let mut store = Store::new();
     (0..10).for_each(|_| store.put(&[3000, 100], true));

@@ -84,6 +84,9 @@ fn replay(state: &mut SalvagedState, log: &LogRemains, notes: &mut Vec<String>) 
         }
         next = next.map(|_| index + 1);
     }
+    if let Some((first, last)) = next.zip(log.purged).filter(|(next, purged)| next <= purged) {
+        notes.push(format!("The state is gone or old: the log entries {first} to {last} are lost, with their keys."));
+    }
     Ok(outdated)
 }
 

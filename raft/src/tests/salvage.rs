@@ -19,7 +19,11 @@ use super::{
     config, dump,
     repairs::{files, flip},
 };
-use crate::{Config, Data, Error, Node, salvage};
+use crate::{
+    Config, Data, Error, Node,
+    log::{disk::Disk, segment::SegmentDisk},
+    salvage,
+};
 
 const BUMP: i64 = 1000;
 
@@ -112,6 +116,26 @@ async fn a_whole_log_makes_up_for_the_state() {
     fs::write(member.dir.path().join("state/CURRENT"), "damaged\n").unwrap();
     let (found, losses) = salvaged(member.dir.path());
     assert!(found == member.expected && losses.notes.is_empty(), "{losses:?}");
+}
+
+#[tokio::test]
+async fn a_state_that_is_gone_is_a_loss_although_the_log_has_no_later_entry() {
+    let member = killed(20, 20).await;
+    files(&member.dir.path().join("state"), "").iter().for_each(|file| fs::remove_file(file).unwrap());
+    let (found, losses) = salvaged(member.dir.path());
+    assert!(found.is_empty() && losses.notes.concat().contains("The state is gone"), "{losses:?}");
+}
+
+#[tokio::test]
+async fn a_damaged_last_entry_is_a_loss_although_a_frame_without_entries_follows() {
+    let member = killed(5, 0).await;
+    let log = member.dir.path().join("log");
+    SegmentDisk::open(&log).unwrap().begin_file().unwrap();
+    let file = &files(&log, ".log")[0];
+    let last_byte = fs::read(file).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
+    flip(file, last_byte - 10);
+    let (_, losses) = salvaged(member.dir.path());
+    assert!(losses.notes.concat().contains("The end of the log"), "{losses:?}");
 }
 
 #[tokio::test]

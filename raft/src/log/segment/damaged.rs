@@ -16,7 +16,10 @@ use super::{
     recovery::numbers,
     spare::{self, SPARE, UNFINISHED},
 };
-use crate::log::disk::LogChange;
+use crate::{
+    codec,
+    log::disk::{LogChange, Meta},
+};
 
 /// Whether the directory has files of a log in the present format.
 pub(crate) fn has_frames(dir: &Path) -> bool {
@@ -50,8 +53,10 @@ pub(crate) fn replace_log(dir: &Path, mark: Option<LogEnd>, changes: &[LogChange
 pub(crate) struct LogRemains {
     /// Records by their index, including purged ones that are still in a file. Damaged frames leave gaps.
     pub(crate) entries: BTreeMap<u64, Bytes>,
-    /// Whether frames after the last intact one are damaged or missing.
+    /// Whether frames after the last intact entry are damaged or missing.
     pub(crate) has_lost_end: bool,
+    /// Index of the last purged entry. The state has had it.
+    pub(crate) purged: Option<u64>,
     /// Number of the last intact frame.
     frames: u64,
 }
@@ -83,8 +88,11 @@ impl LogRemains {
             if let Some(number) = number
                 && let Ok(Found::Frame { body, size }) = frame::next(rest, number)
             {
+                self.has_lost_end |= self.frames > 0 && number > self.frames + 1;
                 self.frames = number;
-                self.has_lost_end = self.read_frame(&Bytes::from(body)).is_err();
+                if self.read_frame(&Bytes::from(body)).is_err() {
+                    self.has_lost_end = true;
+                }
                 is_expected = true;
                 at += size;
                 continue;
@@ -99,10 +107,16 @@ impl LogRemains {
     fn read_frame(&mut self, body: &Bytes) -> Result<(), String> {
         record::decode(body, &mut |change| match change {
             Read::Put { index, at, length } => {
+                // Entries that are lost before this one show as a gap.
+                self.has_lost_end = false;
                 self.entries.split_off(&index);
                 self.entries.insert(index, body.slice(at..at + length));
             }
             Read::Truncate { from } => drop(self.entries.split_off(&from)),
+            Read::Meta { name: Meta::Purged, record } => {
+                let purged = codec::decode_log_id(&body.slice_ref(record)).ok();
+                self.purged = self.purged.max(purged.map(|id| id.index));
+            }
             Read::Purge { .. } | Read::Meta { .. } => {}
         })
     }

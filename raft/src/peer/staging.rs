@@ -15,6 +15,9 @@ pub(crate) trait Staging: Send + Sync + 'static {
     /// Marks the complete backend, which is on stable storage, as the state for the next start.
     fn keep(&self, backend: Arc<dyn Backend>) -> Result<(), Error>;
 
+    /// Frees the space of an incomplete backend, which must be closed.
+    fn discard(&self) {}
+
     /// Simulated time until the backend is on stable storage.
     #[cfg(feature = "sim")]
     fn flushes(&self) -> std::time::Duration {
@@ -73,6 +76,12 @@ mod dir {
             // The files are closed before they are marked as complete.
             drop(backend);
             dir::mark_received(&self.path).map_err(|error| self.failed("cannot keep a state that has come", &error))
+        }
+
+        fn discard(&self) {
+            if let Err(error) = dir::remove_incomplete(&self.path) {
+                tracing::warn!("{}", self.failed("cannot remove an incomplete state", &error));
+            }
         }
     }
 }

@@ -1,7 +1,11 @@
 //! Replaces the damaged state of a running member. It goes on voting and writing its log while the new state arrives,
 //! so the quorum does not depend on the transfer.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
 
 use kelson_engine::backend::remedy;
 use openraft::async_runtime::WatchReceiver;
@@ -29,6 +33,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// Interval at which the file `peers` is compared with the membership, also if that has not changed.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
+/// Bytes that must stay free beside a second state: the next files of the log, and a flush.
+const SPARE_BYTES: u64 = 64 << 20;
 
 /// The repair of a member with a data directory that can call others.
 #[derive(Clone)]
@@ -124,6 +130,7 @@ impl StateRepair {
 
     async fn fetch(&self, sources: &mut Sources) -> Result<(), String> {
         let PeerServer { handles, staging, receiving, state_source, .. } = &*self.server;
+        check_room(&self.path, handles.reader.size_bytes())?;
         let round = sources.ask().await;
         let purged = log::purged(&*handles.log.disk()).map_err(|error| error.to_string())?;
         let source =
@@ -141,5 +148,35 @@ impl StateRepair {
             snapshot: transport.bootstrap.snapshot(),
             membership: (*membership).clone(),
         }
+    }
+}
+
+/// A transfer that fills the disk would end the log, and take the vote of this member from the cluster.
+fn check_room(path: &Path, state_bytes: u64) -> Result<(), String> {
+    // Some file systems report no size at all.
+    let Some(disk) = rustix::fs::statvfs(path).ok().filter(|disk| disk.f_blocks > 0) else { return Ok(()) };
+    let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+    let needed = state_bytes.saturating_add(SPARE_BYTES);
+    if free >= needed {
+        return Ok(());
+    }
+    Err(format!(
+        "a second state needs {} MiB in {}, where {} MiB are free{}free disk space or enlarge the disk",
+        needed.div_ceil(1 << 20),
+        path.display(),
+        free >> 20,
+        remedy::SEPARATOR
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_that_does_not_fit_is_not_fetched() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(check_room(dir.path(), 1), Ok(()));
+        assert!(check_room(dir.path(), u64::MAX).is_err_and(|refusal| refusal.contains("free disk space")));
     }
 }

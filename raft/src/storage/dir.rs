@@ -293,6 +293,12 @@ pub(crate) fn clear_incoming(path: &Path) -> io::Result<()> {
     if_present(fs::remove_dir_all(path.join(INCOMING)))
 }
 
+/// Removes the snapshot in [`INCOMING`] unless it is complete.
+#[cfg(feature = "rocksdb")]
+pub(crate) fn remove_incomplete(path: &Path) -> io::Result<()> {
+    if path.join(RECEIVED).try_exists()? { Ok(()) } else { clear_incoming(path) }
+}
+
 /// Records on stable storage that the snapshot in [`INCOMING`] is complete.
 #[cfg(feature = "rocksdb")]
 pub(crate) fn mark_received(path: &Path) -> io::Result<()> {

@@ -167,8 +167,15 @@ where
     let Some((BEGIN, head)) = timeout(PATIENCE, frames.next()).await?? else {
         return Err(broken("a state without a beginning"));
     };
-    let incoming = Incoming { staging, backend: None, needed: Box::new(|| true), pieces: 0, whole: false, kept: false };
-    if let Taken::Part(_, why) = take(&mut frames, Partial { head, incoming, crc: 0 }, std::future::pending()).await? {
+    let needed = Box::new(|| true);
+    let incoming = Incoming { staging: staging.clone(), backend: None, needed, pieces: 0, whole: false, kept: false };
+    let failure = match take(&mut frames, Partial { head, incoming, crc: 0 }, std::future::pending()).await {
+        Ok(Taken::Whole { .. }) => None,
+        Ok(Taken::Part(_, why)) | Err(why) => Some(why),
+    };
+    if let Some(why) = failure {
+        // This transfer is not resumed, and its files may have filled the disk.
+        task::blocking(move || staging.discard()).await?;
         return Err(why);
     }
     *left = Handover::Kept;
@@ -323,7 +330,7 @@ async fn write_in_background(
         while pieces.blocking_recv_many(&mut waiting, WAITING) > 0 {
             let taken = incoming.take(&waiting).map_err(Error::with_remedy);
             waiting.clear();
-            taken.inspect_err(|error| tracing::error!("the state from the leader cannot be stored: {error}"))?;
+            taken.inspect_err(|error| tracing::error!("the state from another member cannot be stored: {error}"))?;
             stored.send_replace(incoming.pieces);
         }
         Ok(incoming)

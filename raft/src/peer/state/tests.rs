@@ -247,3 +247,24 @@ async fn a_state_that_came_wrong_is_not_kept() {
     assert!(received.await.unwrap().is_err());
     assert!(member.staging.kept.lock().is_none());
 }
+
+#[cfg(feature = "rocksdb")]
+#[tokio::test]
+async fn a_fetch_that_breaks_leaves_no_files() {
+    use crate::{peer::DirStaging, storage::segments::SegmentThreshold};
+
+    let dir = tempfile::tempdir().unwrap();
+    let staging = DirStaging { path: dir.path().to_owned(), threshold: SegmentThreshold::from_environment().unwrap() };
+    let (near, far) = duplex(64 << 10);
+    let sending = async {
+        let mut near = agreed(near);
+        frame::write(near.stream(), Frame::with(BEGIN, &head(1, 1))).await.unwrap();
+        frame::write(near.stream(), Frame::with(PIECE, &all(&*state())[0])).await.unwrap();
+        while near.next().await.unwrap().unwrap().0 != STORED {}
+        assert!(dir.path().join("incoming").exists());
+    };
+    let receiving = Receiving::default();
+    let fetching = super::receiver::receive_wanted(agreed(far), Arc::new(staging), &receiving);
+    assert!(tokio::join!(fetching, sending).0.is_err());
+    assert!(!dir.path().join("incoming").exists());
+}

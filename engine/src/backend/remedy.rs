@@ -9,7 +9,8 @@ pub const REPLACE: &str = "replace this member (etcdctl member remove, etcdctl m
                            data directory and --initial-cluster-state=existing; if the others have no majority, \
                            start one of them with --force-new-cluster in place of the removal) or, if it has no \
                            others, move its data aside and restore a backup (kelson snapshot restore). kelson \
-                           snapshot salvage writes a snapshot with all that can still be read";
+                           snapshot salvage writes a snapshot with all that can still be read. kelson server has \
+                           its own commands for these steps: remove and --join, reset, and restore or import";
 
 const FREE_SPACE: &str = "free disk space or enlarge the disk, then repeat the operation or start again";
 const ALLOW_WRITES: &str = "let this user write to the directory and its file system, then start again";

@@ -3,7 +3,8 @@
 //! These invariants hold:
 //!
 //! 1. A member forgets no vote and no entry that it has acknowledged. Its log is replaced only by a vote at least as
-//!    high as that of every other voter, and a state that has every entry of their logs that can be committed.
+//!    high as that of every other voter, and a state that has every entry of their logs that can be committed. The
+//!    log of a sole voter is never replaced: its learners may lack committed entries.
 //! 2. A damaged state stays until the new one is complete and on stable storage. The new one reaches the log's start.
 //! 3. No node starts with data that has failed its checks, and none with an empty state in place of it.
 //! 4. A member without others keeps its state. Its log loses only entries that the flushed state has.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{
     peer_list::PeerList,
-    sources::{Promises, Requirement, Sources},
+    sources::{Promises, Requirement, SOLE_VOTER, Sources},
 };
 use crate::{
     Config, Data, Error,
@@ -33,6 +33,9 @@ use crate::{
 /// Time for which a refused start waits for other members that can repair it. A running transfer is not ended.
 const PATIENCE: Duration = Duration::from_secs(if cfg!(test) { 3 } else { 30 });
 const PAUSE: Duration = Duration::from_millis(200);
+/// The remedy for a member whose files may have the only copy of a write.
+const SALVAGE: &str = "write all that can be read into a snapshot (kelson snapshot salvage), move the data aside, \
+                       restore that snapshot or a backup, and add the other members again with empty data directories";
 
 /// The damaged part of a member.
 #[derive(Clone, Copy)]
@@ -78,14 +81,20 @@ pub(crate) fn repair(config: &Config, refusal: Error) -> BoxFuture<'_, Result<()
         tracing::error!("the member asks the others to repair its data: {cause}");
         directory.repair(config, damage, PATIENCE).await.map_err(|reason| {
             let cause = cause.strip_prefix("storage: ").unwrap_or(cause);
-            Error::Storage(format!(
-                "{cause}. It cannot be repaired now: {reason}{}start the other members, and then this one again. If \
-                 they cannot help, {}",
-                remedy::SEPARATOR,
-                remedy::REPLACE
-            ))
+            Error::Storage(format!("{cause}. It cannot be repaired now: {}", with_remedy(&reason)))
         })
     })
+}
+
+/// Completes the reason for which a repair has failed. Other members are no help against a full disk, for example.
+fn with_remedy(reason: &str) -> String {
+    let reason = remedy::cause(reason);
+    let advice = match remedy::find(reason) {
+        _ if reason == SOLE_VOTER => SALVAGE.to_owned(),
+        Some(local) if local != remedy::REPLACE => local.to_owned(),
+        _ => format!("start the other members, and then this one again. If they cannot help, {}", remedy::REPLACE),
+    };
+    [reason, remedy::SEPARATOR, &advice].concat()
 }
 
 /// Finds the damage that has caused `refusal`, or without one the mark. `None` if other members cannot repair it.
@@ -213,5 +222,16 @@ impl Directory {
         ];
         let changes = records.map(|(name, record)| LogChange::Meta { name, record });
         segment::replace_log(&self.log_dir, LogEnd::read(&self.dir.log_end())?, &changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repair_on_a_full_disk_asks_only_for_space() {
+        let full = remedy::append("incoming/000009.sst: No space left on device");
+        assert_eq!(with_remedy(&full), full);
     }
 }

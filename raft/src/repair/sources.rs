@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     sync::Arc,
     time::Duration,
 };
@@ -13,11 +14,13 @@ use super::peer_list::PeerList;
 use crate::{
     cluster::{bootstrap::DataStatus, history},
     peer::{Dial, Offer, Offered, Receiving, Staging},
-    types::{LocalVote, LogId, Peer},
+    types::{LocalVote, LogId, Peer, StoredMembership},
 };
 
 /// Time for one URL of a member to accept a stream and describe its data.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The reason for which the log of a sole voter is not replaced.
+pub(super) const SOLE_VOTER: &str = "it may have been the only voter, so the others may lack acknowledged writes";
 
 /// The other members, as the sources of a state.
 pub(super) struct Sources {
@@ -77,6 +80,11 @@ impl Promises {
     }
 }
 
+/// Whether `me` is the only voter, or becomes that by a change of the membership that is under way.
+fn commits_alone(members: &StoredMembership, me: u64) -> bool {
+    members.get_joint_config().iter().any(|voters| voters.iter().eq([&me]))
+}
+
 impl Sources {
     pub(super) fn new(dial: Arc<dyn Dial>, list: PeerList, incarnation: u64) -> Sources {
         let peers = list.membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
@@ -125,6 +133,9 @@ impl Sources {
         for url in &peer.peer_urls {
             match timeout(ANSWER_TIMEOUT, Offered::ask(&*self.dial, url, self.list.identity, id, status)).await {
                 Ok(Ok(offered)) => return (id, Ok(offered)),
+                Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                    reason = format!("{url}: it has closed the stream, as earlier releases do, which cannot help");
+                }
                 Ok(Err(error)) => reason = format!("{url}: {error}"),
                 Err(_) => reason = format!("{url}: no answer in time"),
             }
@@ -135,12 +146,17 @@ impl Sources {
     /// Bounds what the log of this member has promised. The node must not run.
     ///
     /// # Errors
-    /// Unless all other voters have answered.
+    /// Unless all other voters have answered, or if this member may have committed entries without them.
     pub(super) fn promises(&self, round: &Round) -> Result<Promises, String> {
         let offers: BTreeMap<u64, &Offer> = round.offered.iter().map(|(id, offered)| (*id, &offered.offer)).collect();
         let own = &self.list.membership;
-        let mut offered_lists = offers.values().flat_map(|offer| &offer.memberships);
-        let is_outdated = offered_lists.any(|members| members.log_id() >= own.log_id());
+        let offered_lists = || offers.values().flat_map(|offer| &offer.memberships);
+        let is_outdated = offered_lists().any(|members| members.log_id() >= own.log_id());
+        let mut lists = offered_lists().chain((!is_outdated).then_some(own));
+        if lists.any(|members| commits_alone(members, self.list.identity.node)) {
+            return Err(SOLE_VOTER.to_owned());
+        }
+
         let known = if is_outdated { BTreeSet::new() } else { own.voter_ids().collect() };
         Promises::of(self.list.identity.node, known, &offers)
             .map_err(|_| format!("the lost votes are known only if all other voters answer{}", round.describe_silent()))
@@ -172,7 +188,7 @@ impl Sources {
             if !self.failed.insert(id) {
                 self.failed = BTreeSet::from([id]);
             }
-            format!("member {id:x} has not sent its state: {error}")
+            format!("the state of member {id:x} has not arrived: {error}")
         })
     }
 }
@@ -195,7 +211,7 @@ impl Round {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LeaderId, Membership, NO_MEMBER, StoredMembership};
+    use crate::types::{LeaderId, Membership, NO_MEMBER};
 
     fn id(term: u64, node_id: u64, index: u64) -> LogId {
         LogId::new(LeaderId { term, node_id }, index)
@@ -218,6 +234,16 @@ mod tests {
         let both = BTreeMap::from([(2, &leader), (3, &candidate)]);
         assert_eq!(Promises::of(1, [1, 4].into(), &both), Err(4));
         assert_eq!(Promises::of(1, none(), &both), Ok(Promises { vote: LocalVote::new(5, 3), last: leader.last }));
+    }
+
+    #[test]
+    fn a_member_commits_alone_from_when_the_removal_of_the_last_other_voter_begins() {
+        let is_alone = |voters: Vec<BTreeSet<u64>>| {
+            let peers = BTreeMap::from([1, 2].map(|id| (id, Peer::default())));
+            commits_alone(&StoredMembership::new(None, Membership::new(voters, peers).unwrap()), 1)
+        };
+        assert!(is_alone(vec![[1].into()]) && is_alone(vec![[1, 2].into(), [1].into()]));
+        assert!(!is_alone(vec![[2].into()]) && !is_alone(vec![[1, 2].into()]));
     }
 
     #[test]

@@ -8,11 +8,21 @@ use std::{
     time::Duration,
 };
 
+use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 
 use super::{DEADLINE, config, dump, eventually, put};
-use crate::{Config, Connection, Data, Dial, Dialing, Error, Member, Node};
+use crate::{
+    Change, Config, Connection, Data, Dial, Dialing, Error, Member, Node, codec,
+    log::{
+        self,
+        disk::{Disk, LogChange, Meta},
+        segment::SegmentDisk,
+    },
+    repair::refused,
+    types::{LogEntry, LogId},
+};
 
 const MEMBERS: [u64; 3] = [1, 2, 3];
 
@@ -35,6 +45,7 @@ impl Dial for Pipes {
 struct Cluster {
     dir: TempDir,
     pipes: Arc<Pipes>,
+    founders: &'static [u64],
 }
 
 fn url(id: u64) -> String {
@@ -42,15 +53,20 @@ fn url(id: u64) -> String {
 }
 
 impl Cluster {
+    async fn empty(founders: &'static [u64]) -> Cluster {
+        let cluster = Cluster { dir: tempfile::tempdir().unwrap(), pipes: Arc::default(), founders };
+        for id in founders {
+            cluster.start(*id).await.unwrap();
+        }
+        for id in founders {
+            cluster.node(*id).joined().await.unwrap();
+        }
+        cluster
+    }
+
     /// Three members that have written `old/0` to `old/29`, and have purged the first of these entries.
     async fn found() -> Cluster {
-        let cluster = Cluster { dir: tempfile::tempdir().unwrap(), pipes: Arc::default() };
-        for id in MEMBERS {
-            cluster.start(id).await.unwrap();
-        }
-        for id in MEMBERS {
-            cluster.node(id).joined().await.unwrap();
-        }
+        let cluster = Cluster::empty(&MEMBERS).await;
         cluster.write(1, "old", 30).await;
         cluster.agree(30).await;
         for id in MEMBERS {
@@ -64,15 +80,17 @@ impl Cluster {
         self.dir.path().join(id.to_string())
     }
 
-    async fn start(&self, id: u64) -> Result<(), Error> {
+    fn config(&self, id: u64) -> Config {
+        let joins = !self.founders.contains(&id);
         let founder = |id| Member { id, name: format!("member{id}"), peer_urls: vec![url(id)], ..Member::default() };
-        let config = Config {
+        Config {
             node_id: id,
             cluster_id: 77,
             name: format!("member{id}"),
             peer_urls: vec![url(id)],
             client_urls: vec![format!("http://member{id}:2379")],
-            founders: MEMBERS.map(founder).into(),
+            founders: self.founders.iter().copied().filter(|_| !joins).map(founder).collect(),
+            joins,
             heartbeat: Duration::from_millis(20),
             election: Duration::from_millis(300),
             request_timeout: Duration::from_secs(2),
@@ -81,8 +99,11 @@ impl Cluster {
             dial: Some(self.pipes.clone()),
             data: Data::Dir(self.path(id)),
             ..config()
-        };
-        let node = Node::open(config).await?;
+        }
+    }
+
+    async fn start(&self, id: u64) -> Result<(), Error> {
+        let node = Node::open(self.config(id)).await?;
         self.pipes.0.lock().insert(url(id), node);
         Ok(())
     }
@@ -216,6 +237,72 @@ async fn a_damaged_log_is_not_replaced_while_a_member_is_down_that_may_share_an_
     cluster.node(2).joined().await.unwrap();
     cluster.start(3).await.unwrap();
     cluster.agree(33).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn the_damaged_log_of_a_sole_voter_is_not_replaced_by_the_state_of_its_learner() {
+    let cluster = Cluster::empty(&[1]).await;
+    cluster.node(1).change_members(Change::Add { id: 2, peer_urls: vec![url(2)], learner: true }).await.unwrap();
+    cluster.start(2).await.unwrap();
+    cluster.node(2).joined().await.unwrap();
+    cluster.write(1, "old", 2).await;
+    cluster.agree(2).await;
+    cluster.stop(2).await.unwrap();
+    cluster.write(1, "new", 2).await;
+    cluster.stop(1).await.unwrap();
+    flip_log(&cluster.path(1));
+    // As after a kill, the state does not show the last writes.
+    flip_tables(&cluster.path(1));
+
+    cluster.start(2).await.unwrap();
+    let refusal = cluster.start(1).await.expect_err("acknowledged writes are lost").to_string();
+    assert!(refusal.contains("the only voter"), "{refusal}");
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn a_damaged_log_is_not_replaced_by_a_state_that_lacks_an_entry_of_another_log() {
+    let cluster = Cluster::empty(&[1, 2]).await;
+    cluster.write(1, "old", 2).await;
+    cluster.agree(2).await;
+    for id in [1, 2] {
+        cluster.stop(id).await.unwrap();
+    }
+    // Member 2 may have acknowledged this entry, and member 1 does not know whether it is committed.
+    let disk = SegmentDisk::open(&cluster.path(1).join("log")).unwrap();
+    let last = log::verify(&disk).unwrap().unwrap();
+    let index = last.index + 1;
+    let entry = LogEntry { log_id: LogId::new(last.leader_id, index), payload: EntryPayload::Blank };
+    disk.write(&[LogChange::Put { index, record: codec::entry_record(&entry) }], true).unwrap();
+    drop(disk);
+    flip_log(&cluster.path(2));
+    flip_tables(&cluster.path(2));
+
+    cluster.start(1).await.unwrap();
+    let refusal = cluster.start(2).await.unwrap_err().to_string();
+    assert!(refusal.contains("new enough"), "{refusal}");
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn a_replaced_log_has_the_lost_vote_also_after_an_interrupted_repair() {
+    let cluster = Cluster::found().await;
+    let term = cluster.node(3).status().term;
+    cluster.stop(3).await.unwrap();
+    cluster.write(1, "new", 1).await;
+    flip_log(&cluster.path(3));
+    let config = cluster.config(3);
+    let log = cluster.path(3).join("log");
+    refused::repair(&config, Error::storage("corrupted")).await.unwrap();
+    // A crash has come between the new state and the new log.
+    fs::remove_file(files(&log, ".log").last().unwrap()).unwrap();
+    refused::repair(&config, Error::storage("corrupted")).await.unwrap();
+
+    let vote = SegmentDisk::inspect(&log).unwrap().unwrap().disk().meta(Meta::Vote).unwrap();
+    assert!(codec::decode_vote(&vote.expect("a vote")).unwrap().leader_id.term >= term);
+    cluster.start(3).await.unwrap();
+    cluster.agree(31).await;
     cluster.end().await;
 }
 

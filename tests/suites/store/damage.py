@@ -233,7 +233,7 @@ class Cluster:
             member.stop(signal.SIGTERM)
             member.start()
             self.wait(member, "the start", member.is_ready)
-        return kind, "repaired at the next start" if member.repairs() else "byte not needed", what
+        return kind, "repaired at the next start" if member.repairs().total() else "byte not needed", what
 
 
 def print_table(outcomes: Counter[tuple[str, str]]) -> None:

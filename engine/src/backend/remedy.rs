@@ -10,7 +10,7 @@ pub const REPLACE: &str = "replace this member (etcdctl member remove, etcdctl m
                            start one of them with --force-new-cluster in place of the removal) or, if it has no \
                            others, move its data aside and restore a backup (kelson snapshot restore). kelson \
                            snapshot salvage writes a snapshot with all that can still be read. kelson server has \
-                           its own commands for these steps: remove and --join, reset, and restore or import";
+                           its own commands (remove and --join, reset, restore), and its salvage is in the manual";
 
 const FREE_SPACE: &str = "free disk space or enlarge the disk, then repeat the operation or start again";
 const ALLOW_WRITES: &str = "let this user write to the directory and its file system, then start again";

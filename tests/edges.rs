@@ -195,6 +195,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kelson-programs",
             "kelson-node",
             "kelson-addons",
+            "kelson-generic",
+            "kelson-schema",
+            "kelson-snapshot",
         ],
     ),
     (

@@ -9,7 +9,7 @@ use kelson_backup::{BackupName, Repository};
 use kelson_common::cron::CronSchedule;
 use kelson_common::shell_words::{quote, quote_path};
 use kelson_common::umask;
-use kelson_server::{BackupChoice, BackupSettings, DataDir, SeveralHistories};
+use kelson_server::{AdminClient, BackupChoice, BackupSettings, DataDir, SeveralHistories};
 use kelson_wire::kube::timestamp;
 use serde_json::json;
 
@@ -83,6 +83,20 @@ impl SourceFlags {
         choice.token = token.map(|token| token.parse()).transpose()?;
         Ok(choice)
     }
+
+    /// The backup that the flags name, or else one that the running server makes now.
+    pub async fn named_or_new(&self, dir: &DataDir) -> Result<BackupChoice> {
+        if self.source.is_some() || self.history.is_some() {
+            return self.choice(dir);
+        }
+        let made = AdminClient(dir.clone()).back_up().await;
+        let name = made.context("there is no new backup (name one of `kelson server backups` instead)")?;
+
+        // The token in the configuration file is that of the join, and may have been rotated since.
+        let mut choice = BackupChoice::default();
+        choice.source = source_at(Some(&name), dir.last_backup_location());
+        Ok(choice)
+    }
 }
 
 #[derive(Args)]
@@ -140,7 +154,7 @@ fn print_replaced(folder: &Path, dir: &DataDir) {
 }
 
 /// Adds the flag for each history to [`SeveralHistories`].
-fn with_histories(error: anyhow::Error) -> anyhow::Error {
+pub fn with_histories(error: anyhow::Error) -> anyhow::Error {
     let Some(several) = error.downcast_ref::<SeveralHistories>() else { return error };
     let line = |name: &BackupName| {
         format!("  `--history {}`: until {}, by {}", quote(&name.cluster), time_of(name), name.server)

@@ -60,7 +60,7 @@ pub struct RetireFlags {
 }
 
 impl CaFiles {
-    fn load(&self) -> Result<Option<CustomCa>> {
+    pub fn load(&self) -> Result<Option<CustomCa>> {
         let Some(certificate) = &self.ca_cert else { return Ok(None) };
         let paths = std::iter::once(certificate).chain(&self.ca_key);
         let files = paths.map(|path| read(path).with_context(|| format!("cannot read {}", path.display())));

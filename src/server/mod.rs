@@ -3,6 +3,7 @@
 mod backup;
 mod component_flags;
 pub mod config_file;
+mod etcd_snapshot;
 mod keys;
 mod log;
 mod run;
@@ -79,6 +80,10 @@ enum ServerCommand {
     VerifyBackup(backup::SourceFlags),
     /// Make the data of a cluster's first server from a backup, after all servers are lost or stopped.
     Restore(backup::RestoreFlags),
+    /// Make the data of a cluster's first server from a snapshot of another cluster's etcd.
+    ImportSnapshot(Box<etcd_snapshot::ImportFlags>),
+    /// Write a snapshot for etcd, with the keys that kube-apiserver needs to serve it.
+    ExportSnapshot(etcd_snapshot::ExportFlags),
     /// Make this stopped server the only one of its cluster, after most servers are lost for good.
     Reset {
         /// Keep no copy of the store, for a disk without room for one. The reset cannot be reverted then.
@@ -115,6 +120,8 @@ pub async fn run(server: Server) -> Result<()> {
         Some(ServerCommand::Backup) => println!("{}", admin.back_up().await?),
         Some(ServerCommand::Backups { location, output }) => backup::list(&location, &dir, output).await?,
         Some(ServerCommand::Restore(flags)) => backup::restore(flags, &dir).await?,
+        Some(ServerCommand::ImportSnapshot(flags)) => etcd_snapshot::import(*flags, &dir).await?,
+        Some(ServerCommand::ExportSnapshot(flags)) => etcd_snapshot::export(flags, &dir).await?,
         Some(ServerCommand::VerifyBackup(flags)) => backup::verify(flags, &dir).await?,
         Some(ServerCommand::Reset { no_copy }) => backup::reset(&dir, !no_copy).await?,
         Some(ServerCommand::Revert { folder }) => backup::revert(&folder, &dir)?,

@@ -98,7 +98,7 @@ pub struct ServerFlags {
     node: WorkerOptions,
 }
 
-fn range(text: &str) -> Result<IpNet, &'static str> {
+pub fn range(text: &str) -> Result<IpNet, &'static str> {
     let is_routable = |range: &IpNet| match range.addr() {
         IpAddr::V4(_) => true,
         IpAddr::V6(first) => first.segments()[0] != 0 && !first.is_unicast_link_local() && !first.is_multicast(),

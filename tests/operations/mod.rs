@@ -7,6 +7,7 @@ mod region;
 mod server_data;
 mod server_keys;
 mod server_members;
+mod server_snapshots;
 mod store_migration;
 mod store_snapshots;
 mod store_way_back;
@@ -62,6 +63,8 @@ operations! {
     // Data of servers and nodes.
     prune_manifests: server_data::Prune::new,
     server_backup: server_data::Backup::new,
+    server_export: server_snapshots::Export::new,
+    server_import: server_snapshots::Import::new,
     server_reset: server_data::Reset::new,
     server_restore: server_data::Restore::new,
     uninstall: uninstall::Uninstall::new,

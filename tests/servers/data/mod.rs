@@ -2,6 +2,7 @@
 
 mod backups;
 mod disk;
+pub mod etcd_snapshots;
 mod manifests;
 mod restore;
 

@@ -15,6 +15,7 @@
 //! | `leader` | what only the store's leader runs: controllers, scheduler, promotions, rotations |
 //! | `local_node`, `quota`, `reserve` | the node on the same machine; the end of the alarm NOSPACE; room for a start |
 //! | `backup`, `restore`, `recovery` | backups on a schedule; a cluster from a backup, or from one server |
+//! | `etcd_snapshot` | a cluster from a snapshot of kube-apiserver's etcd, and the way back |
 //! | `health` | the failures of background tasks |
 //! | `monitoring` | the ports and targets for Prometheus |
 //! | `routes`, `protocol`, `admin` | `/kelson/v1/` on the API port, and its client |
@@ -30,6 +31,7 @@ mod context;
 pub mod cordon;
 mod credentials;
 mod data_dir;
+mod etcd_snapshot;
 mod founding;
 mod health;
 mod identity;
@@ -63,6 +65,9 @@ pub use admin::AdminClient;
 pub use backup::BackupSettings;
 pub use backup::choice::{BackupChoice, SeveralHistories};
 pub use data_dir::DataDir;
+pub use etcd_snapshot::export::ExportFolder;
+pub use etcd_snapshot::import::{ImportReport, import_snapshot};
+pub use etcd_snapshot::options::ImportOptions;
 pub use founding::FoundingOptions;
 pub use identity::{RecordedIdentity, wait_for_address};
 pub use key_management::protocol::KeyStatus;

@@ -115,7 +115,7 @@ async fn install(dir: &DataDir, fetched: Fetched, token: &JoinToken) -> Result<R
 }
 
 /// Fills an empty data directory, opens its store, and decrypts the cluster's keys. Returns the name of the backup.
-async fn import(target: &DataDir, Fetched { name, db }: Fetched, token: &JoinToken) -> Result<String> {
+pub(crate) async fn import(target: &DataDir, Fetched { name, db }: Fetched, token: &JoinToken) -> Result<String> {
     // With new IDs, servers that were not deleted cannot connect to this one.
     let config = Config {
         node_id: random_id()?,

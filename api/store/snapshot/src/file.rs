@@ -1,7 +1,7 @@
 //! A snapshot's file: the pages of a backend, and behind them their SHA-256.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -48,6 +48,19 @@ pub fn open(path: &Path, sum: Sum) -> Result<Db> {
         _ => {}
     }
     Ok(Db::of(file, path)?)
+}
+
+/// Writes the pages of a backend, and then their checksum.
+///
+/// # Errors
+/// Those of the two files.
+pub fn copy_with_sum(mut pages: File, mut target: &File) -> io::Result<()> {
+    let mut hash = Sha256::new();
+    pages.rewind()?;
+    io::copy(&mut pages, &mut hash)?;
+    pages.rewind()?;
+    io::copy(&mut pages, &mut target)?;
+    target.write_all(&hash.finalize())
 }
 
 fn check(file: &File, length: u64) -> Result<()> {

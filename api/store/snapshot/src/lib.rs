@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `connection`, [`save`] | a snapshot from a running store |
 //! | [`file`](mod@file), [`status`] | its checksum, and what it holds |
+//! | [`latest`] | its keys without their history, and a changed copy of them |
 //! | [`restore`] | a data directory from a snapshot |
 //! | [`salvage`] | a snapshot from a damaged data directory |
 //! | [`migrate`], `spool` | a data directory from an etcd |
@@ -12,6 +13,7 @@
 
 mod connection;
 pub mod file;
+pub mod latest;
 pub mod migrate;
 pub mod restore;
 pub mod salvage;

@@ -1,7 +1,6 @@
 //! `kelson snapshot save`, and the fetching that it shares with `kelson migrate`.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, Seek, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -11,10 +10,10 @@ use kelson_common::failpoint;
 use kelson_common::file::sync_parent;
 use kelson_process::progress::Progress;
 use kelson_wire::remote::SnapshotStream;
-use sha2::{Digest, Sha256};
 use tokio::task::spawn_blocking;
 
 use crate::connection::StoreConnection;
+use crate::file::copy_with_sum;
 
 /// A file that is removed unless it gets its real name.
 pub struct Part {
@@ -48,16 +47,8 @@ impl Part {
     }
 
     /// Writes the pages of a backend and their checksum, and makes the file `target`.
-    pub fn finish_with(self, mut pages: File, target: &Path) -> Result<()> {
-        let mut write = || {
-            let mut hash = Sha256::new();
-            pages.rewind()?;
-            io::copy(&mut pages, &mut hash)?;
-            pages.rewind()?;
-            io::copy(&mut pages, &mut &self.file)?;
-            (&self.file).write_all(&hash.finalize())
-        };
-        write().with_context(|| format!("cannot write {}", target.display()))?;
+    pub fn finish_with(self, pages: File, target: &Path) -> Result<()> {
+        copy_with_sum(pages, &self.file).with_context(|| format!("cannot write {}", target.display()))?;
         failpoint::check("archive-restore/replace")?;
         self.finish(target)
     }

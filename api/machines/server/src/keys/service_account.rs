@@ -60,6 +60,11 @@ impl ClusterKeys {
         keys
     }
 
+    /// Their public halves as one PEM file.
+    pub fn public_account_keys(&self) -> Result<String> {
+        self.verifying_keys().iter().map(|key| Ok(public_pem(&public_key(key)?))).collect()
+    }
+
     /// The ID of the key whose tokens nodes are to fetch. It is empty while some servers may sign with another one.
     pub fn announced_key(&self) -> Result<String> {
         match self.account_key_step {

@@ -1,0 +1,160 @@
+//! Imports and exports of etcd's snapshots. `make server-snapshots` has the real etcd and kube-apiserver.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt;
+
+use kelson_bolt::Writer;
+use kelson_bolt::schema::{At, KeyValue, Parts, Saver};
+use kelson_wire::kube::{Gvr, Kubeconfig};
+use serde_json::{Value, json};
+
+use super::{IDLE, has_note, quoted, shell, text};
+use crate::servers::fixture::{Fixture, write_ca};
+use crate::servers::machine::{Machine, files};
+use crate::servers::{expect_code, expect_password};
+
+const KUBEADM: &str = "kubernetesVersion: v1.34.3\n\
+    networking: {dnsDomain: corp.test, podSubnet: 10.244.0.0/16, serviceSubnet: 172.20.0.0/20}\n";
+
+/// A key with its value. An empty value deletes the key.
+type Write = (String, String);
+
+/// `path` is the key below `/registry/`, and ends with the name.
+fn object(path: &str, kind: &str, namespace: &str, mut object: Value) -> Write {
+    object["apiVersion"] = "v1".into();
+    object["kind"] = kind.into();
+    object["metadata"] = json!({"name": path.rsplit('/').next(), "namespace": namespace, "uid": path});
+    (format!("/registry/{path}"), object.to_string())
+}
+
+fn kubeadm_config(text: &str) -> Write {
+    let data = json!({"data": {"ClusterConfiguration": text}});
+    object("configmaps/kube-system/kubeadm-config", "ConfigMap", "kube-system", data)
+}
+
+/// Writes the snapshot of a small cluster with the ConfigMap `saved` beside the data of a machine. Returns its path.
+pub fn write_snapshot(machine: &Machine, further: &[Write]) -> String {
+    let cluster = [
+        object("namespaces/default", "Namespace", "", json!({})),
+        kubeadm_config(KUBEADM),
+        object("configmaps/default/saved", "ConfigMap", "default", json!({})),
+    ];
+    let pages = Writer::new(tempfile::tempfile().expect("a file"), "snapshot").expect("a writer");
+    let mut saver = Saver::new(pages, Parts::default()).expect("the first buckets");
+    for (main, (key, value)) in (2..).zip(cluster.iter().chain(further)) {
+        let key = key.as_bytes();
+        let value = value.as_bytes();
+        let pair = KeyValue { key, value, create_revision: main, mod_revision: main, version: 1, lease: 0 };
+        saver.write(At { main, sub: 0, tombstone: value.is_empty() }, &pair).expect("a write");
+    }
+
+    let path = machine.data().with_file_name("etcd.db");
+    let file = File::create(&path).expect("a file");
+    kelson_snapshot::file::copy_with_sum(saver.finish().expect("all pages").0, &file).expect("a snapshot");
+    machine.configure("");
+    text(&path).into()
+}
+
+#[track_caller]
+fn refused(machine: &Machine, arguments: &[&str], remedy: &str) -> String {
+    let message = machine.admin(&[&["import-snapshot"], arguments].concat()).expect_err(remedy);
+    assert!(message.contains(remedy), "{message}");
+    assert!(!machine.data().exists(), "{message}");
+    message
+}
+
+#[test]
+fn an_import_takes_the_last_values_and_the_settings_and_encrypts_secrets() {
+    const VALUE: &str = "bm8gZmlsZSBtYXkgaGF2ZSB0aGlz";
+    let mut machine = Machine::new("first");
+    let deleted = object("configmaps/default/deleted", "ConfigMap", "default", json!({}));
+    let further = [
+        deleted.clone(),
+        (deleted.0, String::new()),
+        object("secrets/default/plain", "Secret", "default", json!({"data": {"key": VALUE}})),
+        object("services/specs/kube-system/kube-dns", "Service", "kube-system", json!({"spec": {"clusterIP": "None"}})),
+        ("/calico/pool".into(), "other data".into()),
+    ];
+    let snapshot = write_snapshot(&machine, &further);
+    let message = refused(&machine, &[&snapshot], "1 in /calico/");
+    let discard = quoted(&message, "--discard").replace(' ', "=");
+    let import = ["import-snapshot", &snapshot, &discard, "--disable=ingress"];
+    machine.admin(&[&import[..], &["--dry-run"]].concat()).expect("a dry run");
+    assert!(!machine.data().exists());
+    machine.admin(&import).expect("an import");
+    assert!(machine.admin(&import).unwrap_err().contains("has a cluster already"));
+
+    machine.start(&["--disable=ingress"]);
+    assert!(has_note(&machine, "saved") && !has_note(&machine, "deleted"));
+    let get = |path: &str| shell(&machine, &format!("kubectl get --raw {path}")).expect("a response");
+    // A server reads no Secret that is stored in clear text.
+    assert!(get("/api/v1/namespaces/default/secrets/plain").contains(VALUE));
+    assert!(get("/version").contains("v1.34.3"));
+    let settings = json!({
+        "clusterCidr": "10.244.0.0/16", "serviceCidr": "172.20.0.0/20", "clusterDomain": "corp.test",
+        "disabled": ["dns", "ingress"],
+    });
+    assert_eq!(machine.keys()["settings"], settings);
+}
+
+#[test]
+fn a_snapshot_that_would_not_be_served_changes_nothing() {
+    let machine = Machine::new("first");
+    let raw = |path: &str, value: &str| (format!("/registry/{path}"), value.to_owned());
+    for (write, remedy) in [
+        (raw("namespaces/default", ""), "--etcd-prefix"),
+        (raw("secrets/default/a", "k8s:enc:aescbc:v1:old:noise"), "--encryption-provider-config"),
+        (raw("configmaps/default/a", "k8s:enc:aescbc:v1:old:noise"), "--allow-unencrypted"),
+        (raw("pods/default/a", "k8s\0noise"), "cannot be decoded"),
+        (raw("podsecuritypolicy/a", "{}"), "`--discard /registry/podsecuritypolicy/`"),
+        (raw("mutatingadmissionpolicies/a", r#"{"metadata":{}}"#), "runtime-config"),
+        (object("minions/a", "Node", "", json!({"spec": {"podCIDRs": ["10.1.0.0/24"]}})), "--cluster-cidr"),
+        (kubeadm_config("{}"), "add --kubernetes-version"),
+        (kubeadm_config("kubernetesVersion: v1.30.0"), "upgrade the cluster"),
+        (kubeadm_config("kubernetesVersion: v1.34.0"), "add --service-cidr"),
+    ] {
+        refused(&machine, &[&write_snapshot(&machine, &[write])], remedy);
+    }
+
+    let issuer = format!("{KUBEADM}apiServer: {{extraArgs: {{service-account-issuer: 'https://id.test'}}}}");
+    let snapshot = write_snapshot(&machine, &[kubeadm_config(&issuer)]);
+    refused(&machine, &[&snapshot, "--kubernetes-version=1.33"], "cannot go back");
+    refused(&machine, &[&snapshot, "--cluster-domain=cluster.local"], "omit --cluster-domain");
+    let pki = format!("--pki-dir={}", text(&machine.data()));
+    refused(&machine, &[&snapshot, &pki], "service-account-issuer=https://id.test");
+    refused(&machine, &[&snapshot, &pki, "--kube-apiserver-arg=service-account-issuer=https://id.test"], "no sa.key");
+}
+
+#[test]
+fn an_export_has_all_that_secrets_tokens_and_kubeconfigs_need() {
+    let mut first = Fixture::start(Machine::new("first"), &["--service-cidr=172.20.0.0/20"]);
+    first.create(&Gvr::SERVICE_ACCOUNTS, json!({"metadata": {"name": "robot"}}));
+    let token = first.until("a token", |first| shell(&first.server, "kubectl create token robot"));
+    first.get("/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication");
+    let folder = first.server.data().with_file_name("exported");
+    first.succeed(&["export-snapshot", text(&folder)]);
+    assert!(first.server.admin(&["export-snapshot", text(&folder)]).unwrap_err().contains("name a new folder"));
+    for path in files(&folder).iter().chain([&folder]) {
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
+    }
+
+    let mut second = Machine::new("second");
+    second.configure("");
+    let variables = fs::read_to_string(folder.join("settings.env")).unwrap();
+    let version = variables.lines().next().unwrap().replace("KUBERNETES_VERSION", "--kubernetes-version");
+    let snapshot = folder.join("snapshot.db");
+    let encryption = format!("--encryption-provider-config={}/encryption.yaml", text(&folder));
+    let arguments = [text(&snapshot), &version, &encryption];
+    refused(&second, &[&arguments[..], &["--service-cidr=10.96.0.0/12"]].concat(), "are in 172.20.0.0/20");
+    let other_ca = second.data().with_file_name("ca.crt");
+    fs::rename(write_ca(&second, 30), &other_ca).unwrap();
+    refused(&second, &[&arguments[..], &["--pki-dir", text(other_ca.parent().unwrap())]].concat(), "another cluster");
+
+    let pki = folder.join("pki");
+    second.admin(&[&["import-snapshot", "--pki-dir", text(&pki)], &arguments[..]].concat()).expect("an import");
+    second.start(&IDLE);
+    expect_password(&first.runtime, &second);
+    let admin = Kubeconfig { server: second.url(), ..first.server.kubeconfig() };
+    expect_code(&first.runtime, &admin, "/api/v1/namespaces", 200);
+    expect_code(&first.runtime, &Kubeconfig { token: token.trim().into(), ..admin.anonymous() }, "/api", 200);
+}

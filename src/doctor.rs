@@ -17,9 +17,9 @@ pub struct DoctorOptions {
     /// What to check [default: what runs on this machine, or else server and node].
     #[arg(long, value_name = "PART", value_delimiter = ',')]
     only: Vec<Part>,
-    /// Data directory of the server.
-    #[arg(long, default_value = "/var/lib/kelson/server", value_name = "DIR")]
-    data_dir: PathBuf,
+    /// Data directory of the server [default: that of its configuration file, or /var/lib/kelson/server].
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
     /// Data directory of a node that is no server.
     #[arg(long, default_value = "/var/lib/kelson/node", value_name = "DIR")]
     node_dir: PathBuf,
@@ -52,6 +52,18 @@ pub struct DoctorOptions {
     log_file: Vec<PathBuf>,
 }
 
+impl DoctorOptions {
+    fn server_file(&self) -> &Path {
+        self.config.as_deref().unwrap_or(Path::new(kelson_install::SERVER_FILE))
+    }
+
+    fn server_dir(&self) -> PathBuf {
+        let arguments = configured_arguments(self.server_file()).unwrap_or_default();
+        let configured = arguments.iter().find_map(|argument| argument.strip_prefix("--data-dir="));
+        self.data_dir.clone().unwrap_or_else(|| configured.unwrap_or("/var/lib/kelson/server").into())
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
     Server,
@@ -64,7 +76,7 @@ pub async fn run(options: DoctorOptions) -> Result<()> {
     if let Some(file) = &options.bundle {
         ensure!(file.symlink_metadata().is_err(), "{} exists: give --bundle a new file", file.display());
     }
-    let server = DataDir::new(&options.data_dir);
+    let server = DataDir::new(options.server_dir());
     // A folder that only root may read counts as used.
     let exists = |path: &Path| path.try_exists().unwrap_or(true);
     let is_server = exists(&server.admin_kubeconfig());
@@ -128,7 +140,7 @@ fn bundle_sources(options: &DoctorOptions, server: &DataDir, parts: &[Part], nod
         return sources;
     }
 
-    let config = options.config.as_deref().unwrap_or(Path::new(kelson_install::SERVER_FILE));
+    let config = options.server_file();
     sources.secret_files = vec![server.token(), config.with_file_name("server.env"), config.with_file_name("node.env")];
     sources.log_files.clone_from(&options.log_file);
     sources.server_dir = parts.contains(&Part::Server).then(|| server.path().to_owned());

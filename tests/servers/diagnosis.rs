@@ -92,6 +92,7 @@ fn a_server_and_a_scheduler_log_json_change_their_level_and_give_profiles() {
     let refuse = |path: &str| assert_eq!(send(&runtime, &admin, "POST", path, "").0, 405);
     refuse("/healthz/hidden");
     assert_eq!(server.admin(&["log-level", "warn,kelson_kube=info"]).as_deref(), Ok("warn,kelson_kube=info"));
+    assert_eq!(server.admin(&["log-level", "kelson_kube=info"]).as_deref(), Ok("warn,kelson_kube=info"));
     refuse("/healthz/shown");
     program.wait_for("/healthz/shown", START);
     assert!(!program.output().contains("/healthz/hidden"));
@@ -116,7 +117,7 @@ fn a_server_and_a_scheduler_log_json_change_their_level_and_give_profiles() {
 fn bundle(server: &Machine, name: &str, log: &Path) -> BTreeMap<String, String> {
     let file = server.data().with_file_name(name);
     let mut command = Command::new(KELSON);
-    command.args(["doctor", "--bundle"]).arg(&file).arg("--data-dir").arg(server.data()).arg("--log-file").arg(log);
+    command.args(["doctor", "--bundle"]).arg(&file).arg("--log-file").arg(log);
     command.arg("--node-dir").arg(server.data().join("node"));
     command.arg("--config").arg(server.data().with_file_name("server.yaml")).env("PROXY_PASSWORD", "planted-own");
     let output = command.output().expect("kelson runs");

@@ -15,8 +15,17 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The logs of pods are not collected.
 const NODE_PROGRAMS: [&str; 3] = ["containerd", "kubelet", "kube-proxy"];
 /// Marks of verbose lines in Kelson's, etcd's and containerd's formats. Such lines can quote requests.
-const VERBOSE: [&str; 7] =
-    ["Z DEBUG ", "Z TRACE ", "\"level\":\"debug\"", "\"level\":\"trace\"", "\tdebug\t", "level=debug", "level=trace"];
+const VERBOSE: [&str; 9] = [
+    "Z DEBUG ",
+    "Z TRACE ",
+    "\"level\":\"debug\"",
+    "\"level\":\"trace\"",
+    "\"level\":\"DEBUG\"",
+    "\"level\":\"TRACE\"",
+    "\tdebug\t",
+    "level=debug",
+    "level=trace",
+];
 
 pub(super) async fn collect(sources: &BundleSources) -> Vec<Part> {
     let mut parts = Vec::new();
@@ -85,7 +94,7 @@ mod tests {
     fn a_long_log_keeps_its_last_whole_lines_without_verbose_ones() {
         let log = tempfile::NamedTempFile::new().unwrap();
         let end = "\n2026-01-02T03:04:05.0Z DEBUG a: body\n2026-01-02T03:04:05.0Z  WARN a: kept\n";
-        std::fs::write(log.path(), "x".repeat(2 * MAX_BYTES) + end).unwrap();
+        std::fs::write(log.path(), "x".repeat(2 * MAX_BYTES) + end + r#"{"level":"DEBUG"}"#).unwrap();
 
         let Ok(Content::Text(text)) = file(log.path()) else { panic!("the log is read") };
         assert_eq!(text, "2026-01-02T03:04:05.0Z  WARN a: kept\n");

@@ -15,8 +15,10 @@ const MIN_SECRET_BYTES: usize = 6;
 const SENSITIVE: [&str; 5] = ["credential", "key", "passw", "secret", "token"];
 
 /// The first group of a match stays, and the rest is replaced.
-const PATTERNS: [&str; 9] = [
+const PATTERNS: [&str; 10] = [
     r"(?s)()-----BEGIN[A-Z ]* PRIVATE KEY-----(?:.*?-----END[A-Z ]*-----)?",
+    // The refusal of a manifest quotes a value of the wrong type, such as a password of digits. It can have lines.
+    r"(, got )&[^}]*[^\n]*",
     // JSON Web Tokens, bootstrap tokens, IDs of AWS keys, and the parts of a server's token.
     r"()eyJ[\w-]{8,}(?:\.[\w-]*){0,4}",
     r"()\b[a-z0-9]{6}\.[a-z0-9]{16}\b",
@@ -138,6 +140,8 @@ mod tests {
             r#"{"password":"a \" hunter2","msg":"{\"token\": \"b hunter2\"}"}"#,
             "started with --client-secret hunter2",
             "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
+            ".stringData.pin: expected string, got &value.valueUnstructured{Value:[]interface {}[\"hunter2\"]}",
+            ".stringData: expected map, got &{A=hunter2\nB=hunter2\n}",
             "data: QUJDREVGR0hJSktMhunter2TU5PUA==",
         ] {
             let redacted = redactor.text(line);

@@ -134,8 +134,17 @@ pub fn lease_interval(nodes: u32) -> Duration {
     usual.max(Duration::from_secs(1) * nodes / RENEWALS)
 }
 
-/// Identity of this process in leader elections: host name and process id.
+/// A new identity for a leader election: host name, random number and process id. Two pods in the network of one node
+/// have the same host name and process id, and would both lead without the number.
 pub fn identity() -> String {
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    format!("{}_{}", host.trim(), std::process::id())
+    format!("{}_{:016x}_{}", host.trim(), rand::random::<u64>(), std::process::id())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn candidates_with_the_same_host_name_and_process_id_differ() {
+        assert_ne!(super::identity(), super::identity());
+    }
 }

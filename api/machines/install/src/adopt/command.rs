@@ -78,7 +78,7 @@ impl ControlPlane {
             let destination = match options.host.iter().find(|(named, _)| named == name) {
                 Some((_, destination)) => destination.clone(),
                 None if *name == first.member.name => entry.clone(),
-                None => host.parse::<Destination>().map_err(anyhow::Error::msg).with_context(|| host.clone())?,
+                None => entry.with_host(host).map_err(anyhow::Error::msg).with_context(|| host.clone())?,
             };
             self.machines.push(reach(name, destination));
         }
@@ -136,7 +136,8 @@ impl ControlPlane {
         if options.revert {
             println!("The control plane runs etcd and Kubernetes' programs again.");
         } else {
-            println!("The control plane runs Kelson. Run `kelson adopt --revert` before `kubeadm upgrade` or `join`.");
+            println!("The control plane runs Kelson.");
+            println!("Run `kelson adopt --revert` before `kubeadm upgrade` or `kubeadm join --control-plane`.");
         }
         Ok(())
     }

@@ -55,8 +55,11 @@ impl Planner<'_> {
         let mut manifests = self.present.clone();
         for name in KUBERNETES {
             let mut pod = self.original(name)?;
-            if name == API_SERVER && matches!(layout, Layout::Relayed | Layout::Leaving) {
-                set_port(&mut pod, "etcd-servers", CLIENT_PORT)?;
+            if matches!(layout, Layout::Relayed | Layout::Leaving) {
+                pod.mark_interim()?;
+                if name == API_SERVER {
+                    set_port(&mut pod, "etcd-servers", CLIENT_PORT)?;
+                }
             }
             if matches!(layout, Layout::Relayed | Layout::Adopted) {
                 if pod.flag("emulated-version").is_none() {

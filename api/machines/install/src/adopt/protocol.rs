@@ -96,6 +96,8 @@ pub enum Operation {
     CheckCluster,
     /// Fails unless the three programs and the member that they use are ready now.
     CheckReady,
+    /// Fails unless the member that the API server uses is ready now.
+    CheckStore,
     /// Fails unless the image of etcd can restore a snapshot.
     CheckImage,
     Record(Record),

@@ -29,6 +29,8 @@ struct Changes {
     program: Option<String>,
     /// By the present name of a flag, the word that it has replaced.
     flags: BTreeMap<String, Option<String>>,
+    /// Whether a later step restarts the pod.
+    interim: bool,
 }
 
 /// A pod whose first container has a command.
@@ -127,6 +129,12 @@ impl StaticPod {
         Ok(())
     }
 
+    /// Makes the manifest differ from its successor. If the same one returns while the kubelet's watch is interrupted,
+    /// the kubelet relies on the mirror pod that it has just deleted, and the API lacks the pod for minutes.
+    pub fn mark_interim(&mut self) -> Result<()> {
+        self.record(|changes| changes.interim = true)
+    }
+
     pub fn set_flag(&mut self, name: &str, value: &str) -> Result<()> {
         self.replace_flag(name, name, value)
     }
@@ -171,7 +179,7 @@ impl StaticPod {
 
     /// The pod without the recorded changes.
     pub fn original(&self) -> Result<StaticPod> {
-        let Changes { program, flags } = self.changes()?;
+        let Changes { program, flags, .. } = self.changes()?;
         let mut pod = self.clone();
         let restore = |word: String| flags.get(split_flag(&word).0).cloned().unwrap_or(Some(word));
         let mut words: Vec<String> = self.command().into_iter().filter_map(restore).collect();

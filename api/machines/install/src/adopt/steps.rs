@@ -111,8 +111,13 @@ impl Steps<'_> {
         self.on_each("restoring the snapshot, and starting etcd", Operation::StartEtcd(self.record.started)).await?;
 
         failpoint::check("adopt-revert/cut-over")?;
-        self.on(0, "comparing all keys, and cutting over to etcd", Operation::GoBack { max_pause: self.max_pause })
-            .await
+        let go_back = Operation::GoBack { max_pause: self.max_pause };
+        let attempt = || self.on(0, "comparing all keys, and cutting over to etcd", go_back.clone());
+        for _ in 1..CUT_OVER_ATTEMPTS {
+            let Err(error) = attempt().await else { return Ok(()) };
+            eprintln!("{error:#}");
+        }
+        attempt().await
     }
 
     /// Finds out which store has the data, and records that on all machines.
@@ -138,12 +143,19 @@ impl Steps<'_> {
     async fn switch(&self, layout: Layout, what: &str) -> Result<()> {
         let mut ready = Vec::new();
         let mut down = Vec::new();
+        let mut without_store = Vec::new();
         for machine in 0..self.record.hosts.len() {
-            let is_ready = self.machines.call(machine, Operation::CheckReady).await.is_ok();
-            if is_ready { ready.push(machine) } else { down.push(machine) }
+            if self.machines.call(machine, Operation::CheckReady).await.is_ok() {
+                ready.push(machine);
+            } else if self.machines.call(machine, Operation::CheckStore).await.is_ok() {
+                down.push(machine);
+            } else {
+                without_store.push(machine);
+            }
         }
 
-        for machine in down {
+        // The quorum may need the member of a machine on which only another program is down.
+        for machine in without_store.into_iter().chain(down) {
             self.on(machine, what, Operation::Switch(layout)).await?;
         }
         for machine in ready {

@@ -1,6 +1,6 @@
 //! The manifests of each layout, and the steps on simulated machines that fail at random.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -102,6 +102,15 @@ fn any_sequence_of_layouts_and_edits_leads_back_to_the_edited_original() {
 }
 
 #[test]
+fn a_restarted_program_gets_another_manifest() {
+    let [original, relayed, adopted, leaving] = LAYOUTS.map(|layout| arrange(&kubeadm(0), layout).unwrap());
+    for name in KUBERNETES {
+        assert_ne!(relayed[name], adopted[name]);
+        assert_ne!(leaving[name], original[name]);
+    }
+}
+
+#[test]
 fn a_moved_data_directory_or_a_newer_version_stops_the_way_back() {
     for (name, flag, value) in [(ETCD, "data-dir", "/var/lib/etcd/restored"), (API_SERVER, "emulated-version", "1.34")]
     {
@@ -185,7 +194,8 @@ impl World {
 
     /// Returns `None` if the command is killed.
     fn operate(&mut self, machine: usize, operation: &Operation) -> Option<Result<Value>> {
-        let is_faulty = self.random.random_bool(self.fault_rate) && !matches!(operation, Operation::CheckReady);
+        let is_check = matches!(operation, Operation::CheckReady | Operation::CheckStore);
+        let is_faulty = self.random.random_bool(self.fault_rate) && !is_check;
         let is_switch = matches!(operation, Operation::Switch(_));
         if is_switch && self.serves(machine) {
             assert!((0..MACHINES).all(|other| self.serves(other)), "a second machine goes down");
@@ -201,6 +211,13 @@ impl World {
 
         if is_faulty { self.random.random_bool(0.5).then(|| Err(anyhow::anyhow!("a fault"))) } else { Some(result) }
     }
+}
+
+fn steps(machines: &dyn Machines, phase: Phase) -> Steps<'_> {
+    let hosts = (0..MACHINES).map(|number| (format!("m{number}"), String::new())).collect();
+    let record = Record { phase, started: 0, hosts };
+    let ready_timeout = Duration::from_secs(60);
+    Steps { machines, record, ready_timeout, max_pause: Duration::ZERO, ignores_clients: false }
 }
 
 struct Simulation {
@@ -234,11 +251,7 @@ impl Simulation {
         if self.phase().is_none() {
             self.world.borrow_mut().owner = Owner::Etcd;
         }
-        let hosts = (0..MACHINES).map(|number| (format!("m{number}"), String::new())).collect();
-        let record = Record { phase: self.phase().unwrap_or(Phase::Copying), started: 0, hosts };
-        let ready_timeout = Duration::from_secs(60);
-        let mut steps =
-            Steps { machines: self, record, ready_timeout, max_pause: Duration::ZERO, ignores_clients: false };
+        let mut steps = steps(self, self.phase().unwrap_or(Phase::Copying));
         let run = async { if reverts { steps.revert().await } else { steps.adopt().await } };
         tokio::select! {
             ended = run => ended.is_ok(),
@@ -274,4 +287,43 @@ async fn after_any_faults_the_cluster_serves_and_both_commands_finish() {
         assert_eq!(simulation.phase(), None, "seed {seed}");
         assert_eq!(simulation.world.borrow().manifests, originals, "seed {seed}");
     }
+}
+
+/// Until they are switched, the first machine lacks a program and the second one its member. The first cut-over
+/// to etcd is too slow.
+#[derive(Default)]
+struct Degraded {
+    switched: RefCell<Vec<usize>>,
+    has_tried: Cell<bool>,
+}
+
+#[async_trait::async_trait(?Send)]
+impl Machines for Degraded {
+    async fn call(&self, machine: usize, operation: Operation) -> Result<Value> {
+        let mut switched = self.switched.borrow_mut();
+        match operation {
+            Operation::CheckReady => ensure!(machine == 2 || switched.contains(&machine)),
+            Operation::CheckStore => ensure!(machine != 1 || switched.contains(&machine)),
+            Operation::Switch(_) => switched.push(machine),
+            Operation::GoBack { .. } => ensure!(self.has_tried.replace(true)),
+            _ => {}
+        }
+        Ok(Value::Null)
+    }
+
+    async fn send_snapshot(&self, _: usize) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_member_starts_before_a_second_one_stops() {
+    let machines = Degraded::default();
+    steps(&machines, Phase::Adopted).adopt().await.unwrap();
+    assert_eq!(machines.switched.take(), [1, 0, 2]);
+}
+
+#[tokio::test]
+async fn a_slow_cut_over_to_etcd_is_tried_again() {
+    steps(&Degraded::default(), Phase::Adopted).revert().await.unwrap();
 }

@@ -84,6 +84,14 @@ impl FromStr for Destination {
 impl Destination {
     /// Scripts run here, without ssh. No text is parsed as this destination.
     pub(crate) const LOCAL: Destination = Destination(String::new());
+
+    /// Another host, with the user of this destination if it names one.
+    pub(crate) fn with_host(&self, host: &str) -> Result<Destination, &'static str> {
+        match self.0.rsplit_once('@') {
+            Some((user, _)) => format!("{user}@{host}").parse(),
+            None => host.parse(),
+        }
+    }
 }
 
 impl fmt::Display for Destination {
@@ -277,6 +285,13 @@ mod tests {
         }
         for bad in ["", "-v", "a@-v", "@a", "a b", "a;b", "$a", "a\n", "first:22"] {
             assert!(bad.parse::<Destination>().is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn another_host_is_reached_as_the_same_user() {
+        for (first, second) in [("first", "second"), ("a@example.com@first", "a@example.com@second")] {
+            assert_eq!(first.parse::<Destination>().unwrap().with_host("second").unwrap().to_string(), second);
         }
     }
 

@@ -3,11 +3,12 @@
 //! | file | content |
 //! |---|---|
 //! | `local` | the manifests, the record, and the connections to the programs of this machine |
-//! | `pods` | stops and starts static pods, and waits for them |
+//! | `pods`, `drain` | stops and starts static pods, and waits for them |
 //! | `migration`, `restore` | both cut-overs; etcd's data directory for the way back |
 //! | `checks`, `resources` | the findings of the report |
 
 mod checks;
+mod drain;
 mod local;
 mod migration;
 mod pods;
@@ -40,6 +41,7 @@ async fn operate(request: Request) -> Result<Value> {
         Operation::CheckMachine => json!(checks::of_machine(&local()?).await?),
         Operation::CheckCluster => json!(resources::check(&local()?).await?),
         Operation::CheckReady => json!(pods::check_ready(&local()?).await?),
+        Operation::CheckStore => json!(pods::check_store(&local()?).await?),
         Operation::CheckImage => json!(restore::check_image(&local()?).await?),
         Operation::Record(record) => json!(local()?.save(record)?),
         Operation::Follow => json!(migration::follow(&local()?)?),

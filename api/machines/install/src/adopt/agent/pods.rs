@@ -14,8 +14,9 @@ use bytes::Bytes;
 use http::Request;
 use kelson_wire::kube::{Kubeconfig, RestConfig, Transport};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::drain::{self, DRAIN_TIME};
 use super::local::{self, LocalMachine, https_url, serving_address};
 use crate::adopt::layout::{
     API_SERVER, CLIENT_PORT, CONTROLLER_MANAGER, ETCD, KUBERNETES, MEMBER, Manifests, PEER_PORT, SCHEDULER,
@@ -27,6 +28,9 @@ use crate::remote::cluster::retry;
 
 const LOGS: &str = "/var/log/pods";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Least time without an API server. A load balancer that has not noticed its end sends requests to the successor
+/// before that is ready. HAProxy needs 6 s by default.
+const BALANCER_TIME: Duration = Duration::from_secs(8);
 /// A container that has written so many logs keeps failing. The kubelet starts it that often in about 40 s.
 const MAX_LOGS: usize = 4;
 const LOGS_INTERVAL: Duration = Duration::from_secs(2);
@@ -70,8 +74,16 @@ async fn converge(local: &LocalMachine<'_>, wanted: &Manifests) -> Result<()> {
         let (host, port) = serving_address(&present[name].pod)?;
         await_closed(local, name, &host, port).await?;
     }
+    let closed = Instant::now();
+    let api_server = &present[API_SERVER].pod;
+    if restarts_all && !api_server.runs_kelson() {
+        drain::finish(&api_server.command(), DRAIN_TIME).await;
+    }
     if moves_store {
         move_store(local, wanted).await?;
+    }
+    if restarts_all && local.request.members.len() > 1 {
+        sleep_until(closed + BALANCER_TIME).await;
     }
 
     for group in [&[API_SERVER][..], &[CONTROLLER_MANAGER, SCHEDULER]] {
@@ -129,10 +141,14 @@ pub async fn stop_member(local: &LocalMachine<'_>) -> Result<()> {
     retry(local.request.ready_timeout, is_unlocked).await
 }
 
-pub async fn check_ready(local: &LocalMachine<'_>) -> Result<()> {
+pub async fn check_store(local: &LocalMachine<'_>) -> Result<()> {
     let servers = local.manifests[API_SERVER].pod.required_flag("etcd-servers")?;
     let (_, port) = host_and_port(servers.split(',').next().unwrap_or_default())?;
-    local.check_store(&with_port(&local.member.client_url, port)?).await?;
+    local.check_store(&with_port(&local.member.client_url, port)?).await
+}
+
+pub async fn check_ready(local: &LocalMachine<'_>) -> Result<()> {
+    check_store(local).await?;
     for name in KUBERNETES {
         let manifest = &local.manifests[name];
         ensure!(manifest.is_active, "{name} is stopped");

@@ -50,13 +50,13 @@ def output(*command: str | Path, text: str = "") -> str:
     return subprocess.check_output(command, input=text, text=True, timeout=2 * WAIT_SECONDS)
 
 
-def kubeadm_config(version: str) -> str:
+def kubeadm_config(version: str, **settings: Any) -> str:
     """kubeadm's defaults, apart from what a machine without systemd and without a registry needs."""
     group = "kubeadm.k8s.io/v1beta4"
     registration = {"criSocket": f"unix://{SOCKET}", "imagePullPolicy": "Never", "taints": []}
     kubelet = {"cgroupDriver": "cgroupfs", "failCgroupV1": False, "failSwapOn": False, "enforceNodeAllocatable": []}
     conntrack = {"maxPerCore": 0, "min": 0, "tcpEstablishedTimeout": "0s", "tcpCloseWaitTimeout": "0s"}
-    cluster = {"kubernetesVersion": version, "networking": {"podSubnet": POD_RANGE}}
+    cluster = {"kubernetesVersion": version, "networking": {"podSubnet": POD_RANGE}, **settings}
     documents = [
         {"apiVersion": group, "kind": "InitConfiguration", "nodeRegistration": registration},
         {"apiVersion": group, "kind": "ClusterConfiguration", **cluster},
@@ -85,6 +85,20 @@ use_internal_loopback = true
 """
 
 
+def kube_proxy_files(programs: Path) -> list[str]:
+    iptables = os.path.realpath(shutil.which("iptables") or "iptables")
+    files = [f"{programs}/kube-proxy=/usr/local/bin/kube-proxy"]
+    files += [f"{iptables}=/usr/local/bin/iptables{tool}" for tool in ("", "-save", "-restore")]
+    return files + [f"{file}={file}" for file in Path("/usr/lib").glob("*/xtables/lib[ix][pt][t_]*.so")]
+
+
+def pack_image(kelson: Path, name: str, files: list[str], archive: Path) -> None:
+    """Each of `files` is SOURCE=TARGET. The image also gets their libraries, and busybox."""
+    needed = {library for file in files for library in libraries(file.partition("=")[0])}
+    contents = dict.fromkeys(files + [f"{library}={library}" for library in sorted(needed)])
+    output(kelson, "node", "image", name, *contents, f"--busybox={BUSYBOX}", f"--output={archive}")
+
+
 def import_images(options: argparse.Namespace, names: list[str], scratch: Path) -> None:
     """Packs an image for each name that kubeadm asks for. Those of the control plane hold Kelson."""
     (scratch / "pause").write_text("#!/bin/sh\nexec sleep infinity\n")
@@ -96,16 +110,11 @@ def import_images(options: argparse.Namespace, names: list[str], scratch: Path) 
         if program in CONTROL_PLANE:
             files = [f"{control_plane}=/usr/local/bin/{program}"]
         elif program == "kube-proxy":
-            iptables = os.path.realpath(shutil.which("iptables") or "iptables")
-            files = [f"{options.peers}/kube-proxy=/usr/local/bin/kube-proxy"]
-            files += [f"{iptables}=/usr/local/bin/iptables{tool}" for tool in ("", "-save", "-restore")]
-            files += [f"{file}={file}" for file in Path("/usr/lib").glob("*/xtables/lib[ix][pt][t_]*.so")]
+            files = kube_proxy_files(options.peers)
         else:
             files = [f"{options.peers if program == 'coredns' else scratch}/{program}=/{program}"]
-        needed = {library for file in files for library in libraries(file.partition("=")[0])}
-        files += [f"{library}={library}" for library in sorted(needed)]
         archive = scratch / "image.tar"
-        output(options.kelson, "node", "image", name, *files, f"--busybox={BUSYBOX}", f"--output={archive}")
+        pack_image(options.kelson, name, files, archive)
         output("ctr", "--namespace=k8s.io", "images", "import", "--local", archive)
 
 

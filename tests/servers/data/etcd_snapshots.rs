@@ -143,6 +143,7 @@ fn an_export_has_all_that_secrets_tokens_and_kubeconfigs_need() {
     let variables = fs::read_to_string(folder.join("settings.env")).unwrap();
     let version = variables.lines().next().unwrap().replace("KUBERNETES_VERSION", "--kubernetes-version");
     let snapshot = folder.join("snapshot.db");
+    assert_eq!(kelson_snapshot::status::read(&snapshot).unwrap().version, "", "an earlier etcd would refuse it");
     let encryption = format!("--encryption-provider-config={}/encryption.yaml", text(&folder));
     let arguments = [text(&snapshot), &version, &encryption];
     refused(&second, &[&arguments[..], &["--service-cidr=10.96.0.0/12"]].concat(), "are in 172.20.0.0/20");

@@ -37,6 +37,15 @@ impl LatestKeys {
         Ok(LatestKeys { db, parts, writes, revision })
     }
 
+    /// Makes copies name no release. etcd refuses the file of a later one, and takes such a file for one of 3.5.
+    #[must_use]
+    pub fn for_any_release(mut self) -> LatestKeys {
+        self.parts.cluster_version.clear();
+        self.parts.storage_version.clear();
+        self.parts.members.clear();
+        self
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         self.writes.contains_key(key)
     }

@@ -3,6 +3,7 @@
 mod attachment;
 mod attributes_class;
 mod binder;
+mod cloud_disks;
 mod ephemeral;
 mod expansion;
 mod informers;

@@ -2,22 +2,26 @@
 //!
 //! It stands for the controller part of a real driver (provisioner, attacher and resizer). Its storage class is the
 //! default one. Volumes belong to the zone of the node for which they were created, as cloud disks do.
+//!
+//! Where a CSINode describes the disk driver of a cloud, volumes have that driver's name, topology and limits.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::storage::CSINode;
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};
 
 use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
+use super::cloud_disks::{self, DiskDriver};
 use super::expansion::wants_more;
 use super::informers::{StorageInformers, is_claim};
 use crate::control::{self, guard};
 use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
+use crate::view::{AnyObject, Node, StorageClass, Volume, VolumeAttachment, VolumeClaim};
 
 /// Name of the driver.
 const DRIVER: &str = "disk.sim.kelson.dev";
@@ -47,15 +51,18 @@ fn is_wanted(claim: &VolumeClaim, class: Option<&StorageClass>, aliases: &[Strin
         && class.is_some_and(|class| !class.waits_for_consumer() || annotations.contains_key(SELECTED_NODE))
 }
 
-/// Returns the volume for a claim. `zone`: zone of the node that needs it.
-fn volume_body(claim: &VolumeClaim, class: &StorageClass, zone: Option<&str>) -> Value {
+fn in_zone(zone: &str) -> Value {
+    json!({"key": ZONE, "operator": "In", "values": [zone]})
+}
+
+/// Returns the volume for a claim. `topology`: the requirement for the nodes that reach it.
+fn volume_body(claim: &VolumeClaim, class: &StorageClass, driver: &str, topology: Option<Value>) -> Value {
     let meta = &claim.metadata;
     let spec = &claim.spec;
     let name = format!("pvc-{}", meta.uid);
-    let affinity = zone.map(|zone| {
-        let expression = json!({"key": ZONE, "operator": "In", "values": [zone]});
-        json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}})
-    });
+    let attributes = (driver != DRIVER).then_some(&class.parameters);
+    let affinity =
+        topology.map(|expression| json!({"required": {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}}));
     json!({
         "apiVersion": "v1", "kind": Gvr::VOLUMES.kind,
         "metadata": {"name": name, "annotations": {PROVISIONED_BY: DRIVER}, "finalizers": [FINALIZER]},
@@ -75,7 +82,7 @@ fn volume_body(claim: &VolumeClaim, class: &StorageClass, zone: Option<&str>) ->
                 "apiVersion": "v1", "kind": Gvr::VOLUME_CLAIMS.kind, "namespace": meta.namespace, "name": meta.name,
                 "uid": meta.uid, "resourceVersion": meta.resource_version,
             },
-            "csi": {"driver": DRIVER, "volumeHandle": name, "fsType": "ext4"},
+            "csi": {"driver": driver, "volumeHandle": name, "fsType": "ext4", "volumeAttributes": attributes},
         },
     })
 }
@@ -92,11 +99,17 @@ impl SimulatedDriver {
         this.queue_if(&storage.volumes, is_own);
         this.on_change(&storage.attachments, |this, delta| {
             let attachment = delta.latest();
-            if attachment.spec.attacher != DRIVER {
+            let attacher = &attachment.spec.attacher;
+            if attacher != DRIVER && !this.storage.context.config.simulated_provisioners.contains(attacher) {
                 return;
             }
             if delta.new.is_none() {
                 this.queue.add(attachment.spec.source.persistent_volume_name.as_str().into());
+                // Another disk may wait for its place.
+                let others = this.storage.attachments_by_node.get(attachment.spec.node_name.as_str());
+                for other in others.iter().filter(|other| other.spec.attacher == *attacher && !other.status.attached) {
+                    this.queue.add(format!("{ATTACHMENT_KEY}{}", other.metadata.name).into());
+                }
             } else if !attachment.status.attached {
                 this.queue.add(format!("{ATTACHMENT_KEY}{}", attachment.metadata.name).into());
             }
@@ -135,6 +148,26 @@ impl SimulatedDriver {
         self.create_if_absent(&Gvr::STORAGE_CLASSES, class).await
     }
 
+    async fn disk_driver(&self, name: &str, node: &str) -> Result<Option<DiskDriver>, Error> {
+        if name == DRIVER {
+            return Ok(None);
+        }
+        let found: Option<CSINode> = self.storage.context.api(&Gvr::CSI_NODES).get_live("", node).await?;
+        Ok(found.and_then(|found| DiskDriver::of(&found, name)))
+    }
+
+    /// The topology of a new disk of a cloud. `None` if a node that may need it lacks the driver.
+    async fn disk_topology(&self, class: &StorageClass, selected: Option<&Arc<Node>>) -> Result<Option<Value>, Error> {
+        let nodes = selected.map_or_else(|| self.storage.context.nodes.all(), |node| vec![node.clone()]);
+        let Some(first) = nodes.first() else { return Ok(None) };
+        let driver = self.disk_driver(&class.provisioner, &first.metadata.name).await?;
+        let driver =
+            driver.filter(|driver| nodes.iter().all(|node| node.metadata.labels.contains_key(&driver.topology_key)));
+
+        let is_zone_redundant = cloud_disks::sku(&class.parameters).is_some_and(|sku| sku.ends_with("_ZRS"));
+        Ok(driver.map(|driver| driver.topology(selected.filter(|_| !is_zone_redundant).map(Arc::as_ref))))
+    }
+
     async fn provision(&self, claim: &VolumeClaim) -> Result<(), Error> {
         let Some(class) = self.storage.classes.get(claim.class()) else { return Ok(()) };
         let meta = &claim.metadata;
@@ -142,7 +175,11 @@ impl SimulatedDriver {
         self.events.normal(&Gvr::VOLUME_CLAIMS, meta, "Provisioning", &message);
         let node = meta.annotations.get(SELECTED_NODE).and_then(|node| self.storage.context.nodes.get(node));
         let zone = node.as_ref().and_then(|node| node.metadata.labels.get(ZONE)).map(String::as_str);
-        match self.storage.context.api(&Gvr::VOLUMES).create("", &volume_body(claim, &class, zone)).await {
+        let body = match self.disk_topology(&class, node.as_ref()).await? {
+            Some(topology) => volume_body(claim, &class, &class.provisioner, Some(topology)),
+            None => volume_body(claim, &class, DRIVER, zone.map(in_zone)),
+        };
+        match self.storage.context.api(&Gvr::VOLUMES).create("", &body).await {
             Err(error) if !error.is_already_exists() => {
                 let message = format!("failed to provision volume with StorageClass {:?}: {error}", claim.class());
                 self.events.warning(&Gvr::VOLUME_CLAIMS, meta, "ProvisioningFailed", &message);
@@ -192,19 +229,50 @@ impl SimulatedDriver {
         Ok(())
     }
 
+    /// Why the node cannot take a disk now.
+    fn refusal(&self, attachment: &VolumeAttachment, driver: &DiskDriver) -> Option<String> {
+        let node = attachment.spec.node_name.as_str();
+        let unsupported = |one: &VolumeAttachment| {
+            let volume = self.storage.volumes.get(&one.spec.source.persistent_volume_name)?;
+            driver.unsupported(&volume).map(String::from)
+        };
+        if let Some(sku) = unsupported(attachment) {
+            let skus = &driver.skus;
+            return Some(format!(
+                "node {node} takes no disks of the type {sku}, only {skus}; use another class or pool"
+            ));
+        }
+
+        // Attachments are made side by side, so the earlier ones count before they are complete.
+        let others = self.storage.attachments_by_node.get(node);
+        let ahead = others.iter().filter(|other| {
+            let is_earlier = other.metadata.revision() < attachment.metadata.revision() && unsupported(other).is_none();
+            let is_other = other.metadata.name != attachment.metadata.name;
+            is_other && other.spec.attacher == attachment.spec.attacher && (other.status.attached || is_earlier)
+        });
+        let most = driver.max_disks;
+        (ahead.count() >= most).then(|| format!("node {node} takes at most {most} data disks; use a larger VM size"))
+    }
+
     async fn attach(&self, name: &str) -> Result<(), Error> {
         let Some(attachment) = self.storage.attachments.get(name) else { return Ok(()) };
         if attachment.status.attached || attachment.metadata.is_terminating() {
             return Ok(());
         }
-        let status = json!({"attached": true});
+        let driver = self.disk_driver(&attachment.spec.attacher, &attachment.spec.node_name).await?;
+        let reported = attachment.status.attach_error.as_ref();
+        let status = match driver.and_then(|driver| self.refusal(&attachment, &driver)) {
+            Some(message) if reported.is_some_and(|error| error.message == message) => return Ok(()),
+            Some(message) => json!({"attachError": {"message": message}}),
+            None => json!({"attached": true, "attachError": null}),
+        };
         self.storage.context.api(&Gvr::VOLUME_ATTACHMENTS).set_status(&attachment.metadata, status).await
     }
 }
 
 fn is_own(volume: &Volume) -> bool {
-    volume.spec.csi.as_ref().is_some_and(|csi| csi.driver == DRIVER)
-        && volume.metadata.annotations.contains_key(PROVISIONED_BY)
+    let provisioner = volume.metadata.annotations.get(PROVISIONED_BY);
+    volume.spec.csi.as_ref().zip(provisioner).is_some_and(|(csi, by)| csi.driver == DRIVER || by == DRIVER)
 }
 
 queued!(SimulatedDriver, "simulated CSI driver");
@@ -258,7 +326,7 @@ mod tests {
 
     #[test]
     fn a_volume_has_the_properties_of_claim_class_and_zone() {
-        let body = volume_body(&claim(json!({})), &class("Immediate"), Some("z1"));
+        let body = volume_body(&claim(json!({})), &class("Immediate"), DRIVER, Some(in_zone("z1")));
         assert_eq!(
             (&body["metadata"]["name"], &body["spec"]["capacity"]["storage"]),
             (&json!("pvc-cu"), &json!("1Gi"))
@@ -266,6 +334,6 @@ mod tests {
         assert_eq!(body["spec"]["persistentVolumeReclaimPolicy"], "Delete");
         let term = &body["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"][0];
         assert_eq!(term["matchExpressions"][0]["values"], json!(["z1"]));
-        assert_eq!(volume_body(&claim(json!({})), &class(""), None)["spec"]["nodeAffinity"], Value::Null);
+        assert_eq!(volume_body(&claim(json!({})), &class(""), DRIVER, None)["spec"]["nodeAffinity"], Value::Null);
     }
 }

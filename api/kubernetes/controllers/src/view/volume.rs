@@ -124,6 +124,7 @@ pub(crate) struct ClaimReference {
 pub(crate) struct CsiVolume {
     pub driver: String,
     pub volume_handle: String,
+    pub volume_attributes: StringMap,
 }
 
 #[json_view]
@@ -169,6 +170,7 @@ fn size(amounts: &StringMap) -> i64 {
 pub(crate) struct StorageClass {
     pub metadata: ObjectMeta,
     pub provisioner: String,
+    pub parameters: StringMap,
     #[serde(deserialize_with = "null_default")]
     pub reclaim_policy: String,
     #[serde(deserialize_with = "null_default")]

@@ -87,10 +87,10 @@ impl Agents {
     fn pod_request(&mut self, slot: Slot) -> Option<Request> {
         let pod = self.pods.get_mut(slot)?;
         pod.queued = false;
-        self.nodes.get(pod.node).filter(|node| node.mode == Mode::Up)?;
+        let node = self.nodes.get(pod.node).filter(|node| node.mode == Mode::Up)?;
         if pod.dirty.is_some() && (!pod.is_deletable() || pod.needs_final_status) {
             pod.dirty = None;
-            let patch = status::patch(pod, &self.settings.address, &self.runtime.timings).ok()?;
+            let patch = status::patch(pod, &node.options, &self.settings.address, &self.runtime.timings).ok()?;
             let digest = mix(1, patch.get());
             if digest != pod.published {
                 pod.published = digest;

@@ -372,13 +372,15 @@ impl Node {
         let labels = self.default_labels(settings).into_iter();
         let labels: Map<String, Value> = labels.map(|(key, value)| (key.into(), Value::from(value))).collect();
         let cidr = self.pod_cidr();
+        let ipv6 = self.options.pod_ipv6(self.network.into()).map(|start| format!("{start}/{}", 96 + self.prefix));
+        let cidrs: Vec<&String> = std::iter::once(&cidr).chain(&ipv6).collect();
         let mut node = json!({
             "apiVersion": "v1",
             "kind": "Node",
             "metadata": {"name": &*self.name},
             "spec": {
                 "podCIDR": cidr,
-                "podCIDRs": [cidr],
+                "podCIDRs": cidrs,
                 "providerID": format!("{}{}", self.options.provider_prefix.unwrap_or(PROVIDER_PREFIX), self.name),
             },
         });

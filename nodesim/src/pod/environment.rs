@@ -1,7 +1,7 @@
 //! Environment of a container: variables from all sources, and the files of mounted volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::{Arc, OnceLock};
 
 use kelson_wire::kube::{ObjectKey, quantity};
@@ -57,6 +57,7 @@ pub(crate) struct ProgramEnvironment {
     address: Arc<str>,
     allocatable: ResourceAmounts,
     ip: Option<Ipv4Addr>,
+    ipv6: Option<Ipv6Addr>,
     started: Millis,
     work: Millis,
     objects: Option<EnvObjects>,
@@ -80,6 +81,7 @@ impl ProgramEnvironment {
             address: node.address.clone(),
             allocatable: node.allocatable(),
             ip: pod.ip,
+            ipv6: pod.ip.and_then(|ip| node.options.pod_ipv6(ip)),
             started,
             work: timings.work,
             objects: pod.containers[index].env_objects.clone(),
@@ -91,7 +93,7 @@ impl ProgramEnvironment {
 
     /// This environment for a process that starts now on the user's machine, where it can listen only on loopback.
     pub fn for_local_process(self, objects: Option<EnvObjects>) -> ProgramEnvironment {
-        ProgramEnvironment { objects, ip: Some(Ipv4Addr::LOCALHOST), ..self }
+        ProgramEnvironment { objects, ip: Some(Ipv4Addr::LOCALHOST), ipv6: None, ..self }
     }
 
     fn pod_key(&self) -> ObjectKey<'_> {
@@ -112,7 +114,10 @@ impl ProgramEnvironment {
                 "spec.nodeName" => self.node.to_string(),
                 "spec.serviceAccountName" => self.plan.service_account.to_string(),
                 "status.hostIP" | "status.hostIPs" => self.address.to_string(),
-                "status.podIP" | "status.podIPs" => self.ip.map(|ip| ip.to_string()).unwrap_or_default(),
+                "status.podIP" | "status.podIPs" => match (self.ip, self.ipv6) {
+                    (Some(ip), Some(ipv6)) if &**path == "status.podIPs" => format!("{ip},{ipv6}"),
+                    (ip, _) => ip.map(|ip| ip.to_string()).unwrap_or_default(),
+                },
                 _ => String::new(),
             },
             DownwardField::Resource { container, resource, divisor } => self.amount(container, resource, divisor),

@@ -13,6 +13,7 @@ use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::resize::Resize;
 use crate::pod::{GUESSED, Phase, Pod, backoff_duration};
 use crate::status_digest::{CONDITIONS, SCHEDULED};
+use crate::vm::class::VmOptions;
 
 #[derive(Serialize)]
 struct Patch<'a> {
@@ -143,7 +144,12 @@ fn is_zero(value: &i64) -> bool {
 }
 
 /// Returns the patch that updates the status of a pod.
-pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<Box<RawValue>, serde_json::Error> {
+pub(crate) fn patch(
+    pod: &Pod,
+    vm: &VmOptions,
+    host: &str,
+    timings: &crate::Timings,
+) -> Result<Box<RawValue>, serde_json::Error> {
     let name = pod.object_key().name;
     let pod_ip = pod.ip.filter(|_| pod.has_volumes()).map(|ip| ip.to_string());
     let statuses = |range: std::ops::Range<usize>| {
@@ -156,6 +162,10 @@ pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<B
     let addresses = |ip: &str| -> Vec<Address> {
         std::iter::once(Address::Ip(ip.into())).chain(is_repair.then_some(Address::Directive("replace"))).collect()
     };
+    let mut pod_ips = pod_ip.as_deref().map(addresses).unwrap_or_default();
+    if let Some(ipv6) = pod.ip.and_then(|ip| vm.pod_ipv6(ip)).filter(|_| pod_ip.is_some()) {
+        pod_ips.insert(1, Address::Ip(ipv6.to_string()));
+    }
     let status = Status {
         observed_generation: pod.generation,
         phase: pod.final_phase.unwrap_or(pod.phase).name(),
@@ -171,7 +181,7 @@ pub(crate) fn patch(pod: &Pod, host: &str, timings: &crate::Timings) -> Result<B
         start_time: format_time(pod.started),
         host_ip: host,
         host_ips: addresses(host),
-        pod_ips: pod_ip.as_deref().map(addresses).unwrap_or_default(),
+        pod_ips,
         pod_ip,
         init_container_statuses: statuses(0..init_count),
         container_statuses: statuses(init_count..main_end),

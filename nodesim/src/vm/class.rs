@@ -1,6 +1,7 @@
 //! What the VMs of an agent pool have in common beside their size: labels, taints, versions, operating system.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
 
 use serde::{Deserialize, Serialize};
 
@@ -49,6 +50,15 @@ pub struct VmOptions {
     pub needs_network_plugin: bool,
     /// The start of the provider ID of a node outside of a cloud. Such a node has only the labels of any kubelet.
     pub provider_prefix: Option<&'static str>,
+    /// The start of the IPv6 range of pods in a dual-stack cluster. Its last 32 bits must be free.
+    pub ipv6_pods: Option<Ipv6Addr>,
+}
+
+impl VmOptions {
+    /// The IPv6 address of a pod ends with its IPv4 address.
+    pub(crate) fn pod_ipv6(&self, ipv4: Ipv4Addr) -> Option<Ipv6Addr> {
+        self.ipv6_pods.map(|range| range | ipv4.to_ipv6_compatible())
+    }
 }
 
 impl Default for NodeClass {

@@ -1,16 +1,20 @@
 //! Changes of a cluster: each shows what it costs and what it does before it is made.
 
+use std::time::{Duration, SystemTime};
+
 use http::Method;
 use kelson_common::sort;
+use kelson_objects::Object;
 use kelson_objects::azure::{PowerState, Simulation};
+use kelson_wire::kube::timestamp;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::account::managed_path;
-use super::confirmation;
-use super::documents::{Cluster, Pool, node_kind};
+use super::documents::{Cluster, Pool, PoolState, UpgradeProfile, node_kind};
 use super::request::RegionRequest;
 use super::view::{head, pool_cost};
+use super::{confirmation, settings};
 use crate::blockers;
 use crate::format::{self, counted};
 use crate::money::{NANOS_PER_CENT, cents, parse, usd};
@@ -23,6 +27,14 @@ const MAX_NODES: u32 = 1000;
 
 /// VM sizes that a field offers, the cheapest ones. All others can be typed.
 const MAX_OFFERED: usize = 100;
+
+/// How long upgrades are forced after a user has chosen that.
+const FORCED: Duration = Duration::from_secs(600);
+
+/// The choices of the forms, the default first.
+const SCOPES: [&str; 2] = ["Control plane and all pools", "Control plane only"];
+const CHECKS: [&str; 2] = ["Respect", "Disregard"];
+const NEWEST_IMAGE: &str = "the newest node image";
 
 /// A change that was not made yet.
 #[derive(Default)]
@@ -63,6 +75,8 @@ pub async fn page(request: &RegionRequest, cluster: &Cluster, action: &str) -> R
             }
         }
         "upgrade" => upgrade(request, cluster).await?,
+        "upgrade-pool" => upgrade_pool(request, cluster).await?,
+        "fix-count" | "stop-pool" | "start-pool" => switch_pool(request, cluster, action)?,
         "tier" => tier(request, cluster),
         "stop" | "start" | "delete" | "abort" | "rollback" => whole(request, cluster, action),
         _ => return Err(Failure::NotFound("There is no such change.".into())),
@@ -180,13 +194,14 @@ pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Mar
     sizes.retain(|size| size.gpus == 0);
     sort::by_key(&mut sizes, |size| size.on_demand);
     sizes.truncate(MAX_OFFERED);
-    let pool = Pool::from(json!({"vmSize": size}));
+    let plain = json!({"vmSize": size});
+    let pool = Pool::from(settings::complete_pool(query, plain.clone()).unwrap_or(plain));
     let one = prices.and_then(|prices| prices.node(node_kind(&pool, location)));
     let fields = html! {
         p.field { label for="size" { "VM size " } input #size name="size" list="sizes" value=(size) required autocomplete="off" spellcheck="false"; " "
             a href=(Query::default().with("location", location).to_url("/sizes")) { "Compare sizes" } }
         datalist #sizes { @for size in &sizes { option value=(size.name) { (size.vcpus) " CPU, " (size.memory_mib / 1024) " GiB, " (usd(size.on_demand.saturating_mul(730))) " a month" } } }
-        p.field { label for="count" { "Nodes " } input #count type="number" name="count" min="1" max=(MAX_NODES) value=(count) required; }
+        p.field { label for="count" { "Nodes " } input #count type="number" name="count" min="0" max=(MAX_NODES) value=(count) required; }
     };
     (fields, size, count, one.map(|one| one / NANOS_PER_CENT * i64::from(count)))
 }
@@ -209,7 +224,12 @@ fn add_pool(request: &RegionRequest, cluster: &Cluster) -> Plan {
     let fields = html! {
         p.field { label for="name" { "Name " } input #name name="name" value=(name) maxlength="12" required autocomplete="off" spellcheck="false" autofocus; }
         (fields)
+        (settings::fields(settings::FURTHER_POOL, &request.query))
+        (settings::fields(settings::POOL, &request.query))
     };
+    let mut values = vec![("name", name.into()), ("size", size), ("count", count.to_string())];
+    values.extend(settings::values(settings::FURTHER_POOL, &request.query));
+    values.extend(settings::values(settings::POOL, &request.query));
     let shown = if name.is_empty() { "the pool" } else { name };
     Plan {
         title: "Add a pool".into(),
@@ -217,15 +237,55 @@ fn add_pool(request: &RegionRequest, cluster: &Cluster) -> Plan {
         cost: cost.map(|cost| (0, cost)),
         button: format!("Add {shown} with {}", format::count(count as usize, "node")),
         is_incomplete: name.is_empty(),
-        values: vec![("name", name.into()), ("size", size), ("count", count.to_string())],
+        values,
         problem,
         ..Plan::default()
     }
 }
 
+/// Changes of a pool that need no fields.
+fn switch_pool(request: &RegionRequest, cluster: &Cluster, action: &str) -> Result<Plan, Failure> {
+    let pool = pool(cluster, request.query.get("pool"))?;
+    let mut running = pool.clone();
+    *PoolState::of_mut(running.json_mut()).power_state_mut() = PowerState::default();
+    let cost = pool_cost(request, cluster, &running).map(|cost| cost / NANOS_PER_CENT);
+    let (verb, text, cost) = match action {
+        "stop-pool" => ("Stop", "Its nodes are drained and removed, and its settings stay.", cost.map(|all| (all, 0))),
+        "start-pool" => ("Start", "Its nodes come back.", cost.map(|all| (0, all))),
+        _ => ("Turn off the autoscaler of", "The pool keeps the nodes that it has now.", None),
+    };
+    let title = format!("{verb} pool {}", pool.name());
+    Ok(Plan { button: title.clone(), title, text: html! { p { (text) } }, cost, ..Plan::default() })
+}
+
+fn choice(name: &str, label: &str, choices: &[&str], chosen: &str) -> Markup {
+    html! { p.field { label for=(name) { (label) } select id=(name) name=(name) { @for one in choices { option selected[*one == chosen] { (one) } } } } }
+}
+
+async fn upgrade_pool(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
+    let pool = pool(cluster, request.query.get("pool"))?;
+    let path =
+        format!("{}/agentPools/{}/upgradeProfiles/default", managed_path(cluster.group(), cluster.name()), pool.name());
+    let profile: UpgradeProfile = request.account.get(&path).await?;
+    let versions = profile.properties().upgrades().iter().rev().map(|upgrade| upgrade.kubernetes_version());
+    let targets: Vec<&str> = versions.chain([NEWEST_IMAGE]).collect();
+    let chosen = request.query.get_or("version", targets[0]);
+    Ok(Plan {
+        title: format!("Upgrade pool {}", pool.name()),
+        text: html! { p { "Now " (pool.current_orchestrator_version()) ". A pool can go as far as the control plane. Its nodes are drained and replaced, " (surge(pool)) " at a time." } },
+        fields: Some(choice("version", "To", &targets, chosen)),
+        button: format!("Upgrade {} to {chosen}", pool.name()),
+        values: vec![("version", chosen.into())],
+        ..Plan::default()
+    })
+}
+
 async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let versions = super::upgrades::next_versions(request, cluster).await?;
     let chosen = request.query.get_or("version", versions.last().map_or("", String::as_str)).to_string();
+    let scope = request.query.get_or("scope", SCOPES[0]);
+    let checks = request.query.get_or("checks", CHECKS[0]);
+    let has_pools = scope == SCOPES[0];
     let surges = cluster.pools().iter().map(|pool| pool.with_count(surge(pool))).collect::<Vec<_>>();
     let extra: u64 = surges.iter().map(|pool| pool.count()).sum();
     let hourly: i64 = surges.iter().filter_map(|pool| pool_cost(request, cluster, pool)).sum::<i64>() / 730;
@@ -239,20 +299,27 @@ async fn upgrade(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Fai
     Ok(Plan {
         title: "Upgrade Kubernetes".into(),
         text: html! {
-            p { "Now " (cluster.properties().current_kubernetes_version()) ". The control plane comes first, then all nodes: each is drained and replaced, a few at a time. Disruption budgets hold." }
-            p { "Until it ends, " @if extra == 1 { "1 extra node runs" } @else { (extra) " extra nodes run" } ", for " b { (usd(hourly)) } " an hour." }
+            p { "Now " (cluster.properties().current_kubernetes_version()) "." }
+            @if has_pools {
+                p { "The control plane comes first, then all nodes: each is drained and replaced, a few at a time." }
+                p { "Until it ends, " @if extra == 1 { "1 extra node runs" } @else { (extra) " extra nodes run" } ", for " b { (usd(hourly)) } " an hour." }
+            } @else {
+                p { "The nodes stay as they are. Each pool can be upgraded later." }
+            }
             (unchecked.unwrap_or_default())
-            @if !blocked.is_empty() {
+            @if has_pools && checks == CHECKS[0] && !blocked.is_empty() {
                 p.notice.wrn { "! These budgets allow no eviction now, and would stop the upgrade: "
                     @for (at, budget) in blocked.iter().enumerate() { @if at > 0 { ", " } a href=(budget.url(&base)) { (budget.name()) } } }
             }
         },
         fields: (!versions.is_empty()).then(|| html! {
             p.field { label for="version" { "To version " } select #version name="version" { @for version in &versions { option selected[*version == chosen] { (version) } } } }
+            (choice("scope", "Upgrade", &SCOPES, scope))
+            (choice("checks", "Budgets and removed APIs", &CHECKS, checks))
         }),
         button: format!("Upgrade to {chosen}"),
         problem: if versions.is_empty() { "This is the newest version.".into() } else { String::new() },
-        values: vec![("version", chosen)],
+        values: vec![("version", chosen), ("scope", scope.into()), ("checks", checks.into())],
         ..Plan::default()
     })
 }
@@ -291,6 +358,9 @@ fn whole(request: &RegionRequest, cluster: &Cluster, action: &str) -> Plan {
     // What it costs while it runs, also if it is stopped now.
     let mut running = cluster.clone();
     *running.properties_mut().power_state_mut() = PowerState::default();
+    for pool in running.properties_mut().agent_pool_profiles_mut().iter_mut().filter(|_| cluster.is_stopped()) {
+        *PoolState::of_mut(pool.json_mut()).power_state_mut() = PowerState::default();
+    }
     let nodes: i64 =
         running.pools().iter().filter_map(|pool| pool_cost(request, &running, pool)).sum::<i64>() / NANOS_PER_CENT;
     let prices = request.shared.config.prices.as_ref();
@@ -334,7 +404,7 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         let wrong = || Failure::Invalid(format!("{:?} is not a number.", form.get(field)));
         form.get(field).trim().parse::<u32>().map_err(|_| wrong())
     };
-    if matches!(form.get("do"), "scale" | "autoscale") {
+    if matches!(form.get("do"), "scale" | "autoscale" | "fix-count" | "stop-pool" | "start-pool" | "upgrade-pool") {
         // A pool that does not exist would be created.
         self::pool(&account.managed_cluster(group, name).await?, form.get("pool"))?;
     }
@@ -346,15 +416,28 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         }
         "add-pool" => {
             let path = format!("{path}/agentPools/{}", crate::api::escape(form.get("name")));
-            let properties = json!({"vmSize": form.get("size"), "count": number("count")?, "mode": "User"});
+            let properties =
+                settings::complete_pool(form, json!({"vmSize": form.get("size"), "count": number("count")?}))?;
             (Method::PUT, path, json!({ "properties": properties }))
         }
+        "fix-count" => (Method::PUT, pool, json!({"properties": {"enableAutoScaling": false}})),
+        "stop-pool" => (Method::PUT, pool, json!({"properties": {"powerState": {"code": "Stopped"}}})),
+        "start-pool" => (Method::PUT, pool, json!({"properties": {"powerState": {"code": "Running"}}})),
+        "upgrade-pool" => match form.get("version") {
+            NEWEST_IMAGE => (Method::POST, format!("{pool}/upgradeNodeImageVersion"), json!({})),
+            version => (Method::PUT, pool, json!({"properties": {"orchestratorVersion": version}})),
+        },
         "delete-pool" => (Method::DELETE, pool, json!({})),
         "upgrade" => {
             let mut cluster = account.managed_cluster(group, name).await?;
             let properties = cluster.properties_mut();
             properties.set_kubernetes_version(form.get("version"));
-            for pool in properties.agent_pool_profiles_mut().iter_mut() {
+            if form.get("checks") == CHECKS[1] {
+                let until = timestamp::format(SystemTime::now() + FORCED);
+                *properties.upgrade_settings_mut() =
+                    json!({"overrideSettings": {"forceUpgrade": true, "until": until}});
+            }
+            for pool in properties.agent_pool_profiles_mut().iter_mut().filter(|_| form.get("scope") != SCOPES[1]) {
                 pool.set_orchestrator_version(form.get("version"));
             }
             (Method::PUT, path, Value::from(cluster))

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::change;
 use super::clusters::{by_cluster, operations};
-use super::documents::{Cluster, Pool};
+use super::documents::{Cluster, Pool, can_stop, is_stopped};
 use super::request::RegionRequest;
 use super::view::{grid, head, invoice, month, pool_cells, state};
 use crate::live::REGION;
@@ -62,6 +62,10 @@ fn pools(request: &RegionRequest, cluster: &Cluster) -> Markup {
             (pool_cells(request, cluster, pool))
             td { @if is_free {
                 a href=(link(pool, "scale")) { "Scale" } " · " a href=(link(pool, "autoscale")) { "Autoscaler" }
+                @if pool.enable_auto_scaling() { " · " a href=(link(pool, "fix-count")) { "Turn it off" } }
+                " · " a href=(link(pool, "upgrade-pool")) { "Upgrade" }
+                @if is_stopped(pool) { " · " a href=(link(pool, "start-pool")) { "Start" } }
+                @else if can_stop(pool) { " · " a href=(link(pool, "stop-pool")) { "Stop" } }
                 @if cluster.pools().len() > 1 { " · " a href=(link(pool, "delete-pool")) { "Delete" } }
             } }
         }

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::account::managed_path;
 use super::change::{cost, size_fields};
-use super::confirmation;
 use super::request::RegionRequest;
+use super::{confirmation, settings};
 use crate::api::escape;
 use crate::money::NANOS_PER_CENT;
 use crate::reply::{Failure, Page, Reply};
@@ -49,6 +49,8 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         ("count", &count.to_string()),
     ]
     .map(|(name, value)| (name, value.to_string()));
+    let values =
+        [values.to_vec(), settings::values(settings::CLUSTER, query), settings::values(settings::POOL, query)].concat();
     let body = html! {
         p.crumbs { a href="/" { "Clusters" } }
         h1 { "New cluster" }
@@ -60,6 +62,10 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
                     span.muted { " Free has one control plane member, the others have three." } }
                 (fields)
                 p.field { label for="group" { "Resource group " } input #group name="group" value=(group) required autocomplete="off" spellcheck="false"; }
+                h2 { "Optional settings of the cluster" }
+                (settings::fields(settings::CLUSTER, query))
+                h2 { "Optional settings of its first pool" }
+                (settings::fields(settings::POOL, query))
                 (confirmation::update_button())
                 @if let (Some(nodes), Some(plane)) = (nodes, plane) { (cost(0, nodes + plane)) }
                 @if !problem.is_empty() { p.notice.err role="alert" { "✕ " (problem) } }
@@ -85,6 +91,12 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     if name.is_empty() || group.is_empty() {
         return Err(Failure::Invalid("The cluster needs a name and a resource group.".into()));
     }
+    let count: u32 =
+        form.get("count").parse().map_err(|_| Failure::Invalid("The number of nodes is not a number.".into()))?;
+    let pool = json!({"name": "nodepool1", "mode": "System", "count": count, "vmSize": form.get("size")});
+    let mut properties = json!({"agentPoolProfiles": [settings::complete_pool(form, pool)?]});
+    settings::apply(settings::CLUSTER, form, &mut properties)?;
+
     let account = &request.account;
     let folder = format!("/resourceGroups/{}", escape(group));
     match account.get::<ResourceReference>(&folder).await {
@@ -93,12 +105,9 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
         }
         found => drop(found?),
     }
-    let count: u32 =
-        form.get("count").parse().map_err(|_| Failure::Invalid("The number of nodes is not a number.".into()))?;
-    let pool = json!({"name": "nodepool1", "mode": "System", "count": count, "vmSize": form.get("size")});
     let document = json!({
         "location": form.get("location"), "identity": {"type": "SystemAssigned"},
-        "sku": {"name": "Base", "tier": form.get("tier")}, "properties": {"agentPoolProfiles": [pool]},
+        "sku": {"name": "Base", "tier": form.get("tier")}, "properties": properties,
     });
     account.send(Method::PUT, &managed_path(group, name), &document).await?;
     Ok(Reply::Redirect(managed_url(group, name)))

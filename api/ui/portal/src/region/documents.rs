@@ -1,7 +1,7 @@
 //! Documents of the Resource Manager API, as far as the pages show them.
 
-use kelson_objects::azure::{AgentPoolProfile, ManagedClusterProperties};
-use kelson_objects::{List, Map, json_object};
+use kelson_objects::azure::{AgentPoolProfile, ManagedClusterProperties, PowerState};
+use kelson_objects::{List, Map, Object, json_object};
 use serde::Deserialize;
 
 use crate::prices::NodeKind;
@@ -65,7 +65,11 @@ impl Cluster {
     }
 
     pub fn nodes(&self) -> usize {
-        if self.is_stopped() { 0 } else { self.pools().iter().map(|pool| pool.count() as usize).sum() }
+        if self.is_stopped() {
+            0
+        } else {
+            self.pools().iter().filter(|pool| !is_stopped(pool)).map(|pool| pool.count() as usize).sum()
+        }
     }
 
     /// Address of its own pages.
@@ -89,8 +93,26 @@ fn state_of<'a>(state: &'a str, fine: &'a str) -> (StatusLevel, &'a str) {
     }
 }
 
+/// Further fields of a [`Pool`].
+#[json_object]
+pub struct PoolState {
+    mode: String,
+    power_state: PowerState,
+}
+
+pub fn is_stopped(pool: &Pool) -> bool {
+    PoolState::of(pool.json()).power_state().code() == "Stopped"
+}
+
+pub fn can_stop(pool: &Pool) -> bool {
+    PoolState::of(pool.json()).mode() == "User"
+}
+
 pub fn pool_state(pool: &Pool) -> (StatusLevel, &str) {
-    state_of(pool.provisioning_state(), "Ready")
+    match pool.provisioning_state() {
+        "Succeeded" if is_stopped(pool) => (StatusLevel::Risk, "Stopped"),
+        state => state_of(state, "Ready"),
+    }
 }
 
 /// What the cost of a pool's nodes depends on.
@@ -136,6 +158,8 @@ pub struct UpgradeProfile {
 #[json_object]
 pub struct UpgradeProperties {
     control_plane_profile: ControlPlaneProfile,
+    /// Only in the profile of a pool.
+    upgrades: List<Upgrade>,
 }
 
 #[json_object]

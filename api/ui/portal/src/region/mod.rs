@@ -14,6 +14,7 @@ mod prices;
 mod quotas;
 mod request;
 mod search;
+mod settings;
 mod upgrades;
 mod view;
 

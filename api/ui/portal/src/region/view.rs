@@ -3,7 +3,7 @@
 use kelson_objects::azure::Invoice;
 use maud::{Markup, html};
 
-use super::documents::{Cluster, Pool, node_kind, pool_state};
+use super::documents::{Cluster, Pool, is_stopped, node_kind, pool_state};
 use super::request::RegionRequest;
 use crate::format::number;
 use crate::money::usd;
@@ -36,7 +36,7 @@ pub async fn invoice(request: &RegionRequest, month: &str, is_forecast: bool) ->
 /// What a pool's nodes cost in a month at list prices.
 pub fn pool_cost(request: &RegionRequest, cluster: &Cluster, pool: &Pool) -> Option<NanoUsd> {
     let node = request.shared.config.prices.as_ref()?.node(node_kind(pool, cluster.location()))?;
-    let count = if cluster.is_stopped() { 0 } else { pool.count() as i64 };
+    let count = if cluster.is_stopped() || is_stopped(pool) { 0 } else { pool.count() as i64 };
     Some(node.saturating_mul(count))
 }
 

@@ -47,6 +47,10 @@ pub struct Cloud {
     /// Address of the Resource Manager API; port 0 picks a free one.
     #[arg(long, default_value = "127.0.0.1:20001", value_name = "ADDR")]
     pub listen: SocketAddr,
+    /// Name or IPv4 address at which clients reach the region and its clusters [default: that of --listen, or
+    /// 127.0.0.1 for 0.0.0.0].
+    #[arg(long, value_name = "HOST", value_parser = parse_host, conflicts_with = "stop")]
+    advertise_host: Option<String>,
     #[command(flatten)]
     pub portal: PortalListen,
     #[command(flatten)]
@@ -78,6 +82,13 @@ pub struct Cloud {
 }
 
 const DEFAULT_CORE_QUOTA: u64 = 10_000;
+
+fn parse_host(text: &str) -> Result<String, &'static str> {
+    let is_label =
+        |label: &str| !label.is_empty() && label.chars().all(|one| one.is_ascii_alphanumeric() || one == '-');
+    let is_valid = text.split('.').all(is_label) && text != "0.0.0.0";
+    is_valid.then(|| text.to_lowercase()).ok_or("write a DNS name or an IPv4 address of this machine, without a port")
+}
 
 /// The processes of a cluster, which the region starts.
 #[derive(Args)]
@@ -125,6 +136,10 @@ async fn serve(options: Cloud) -> Result<()> {
     if is_real {
         vm_image.check(0)?;
     }
+    ensure!(
+        options.advertise_host.is_none() || options.listen.is_ipv4(),
+        "--advertise-host needs an IPv4 address in --listen"
+    );
     let listener = listen::on(options.listen, "--listen")?;
     let portal_listener = options.portal.open().await?;
     let address = listener.local_addr()?;
@@ -133,7 +148,11 @@ async fn serve(options: Cloud) -> Result<()> {
     folder.make_private(&["region", "clusters", "azure"])?;
     let folder = folder.path();
     let host = if address.ip().is_unspecified() { IpAddr::V4(Ipv4Addr::LOCALHOST) } else { address.ip() };
-    let url = format!("https://{}", SocketAddr::new(host, address.port()));
+    let url = match &options.advertise_host {
+        Some(name) => format!("https://{name}:{}", address.port()),
+        None => format!("https://{}", SocketAddr::new(host, address.port())),
+    };
+    let host = options.advertise_host.unwrap_or_else(|| host.to_string());
 
     check_records(folder)?;
     let mut tasks = Tasks::default();
@@ -142,7 +161,12 @@ async fn serve(options: Cloud) -> Result<()> {
     std::fs::create_dir_all(folder.join(PROFILE_FOLDER)).context("the folder for the profiles of test clusters")?;
     let limits = ServerOptions::default();
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
-    let machine = Arc::new(Machine::new(folder.join("clusters"), vm_image, is_real, options.connected_network));
+    let machine = Machine::new(folder.join("clusters"), vm_image, is_real, options.connected_network);
+    // Authorized IP ranges are those of IPv4.
+    let machine = Arc::new(match address.ip() {
+        IpAddr::V4(ip) => machine.shared_at(ip, host.clone()),
+        IpAddr::V6(_) => machine,
+    });
     let core_quota = options.core_quota.unwrap_or(DEFAULT_CORE_QUOTA);
     let config = RegionConfig { url: url.clone(), core_quota, throttled: options.throttle };
     let (region, begun) = Region::open_on(store, machine.clone(), machine.clone(), config).await.context("region")?;
@@ -152,7 +176,7 @@ async fn serve(options: Cloud) -> Result<()> {
 
     let authority = Authority::open(&folder.join("pki")).context("certificates")?;
     let address = listen::reachable(address.ip()).to_string();
-    let identity = authority.server(&[&host.to_string(), &address], IpAddr::V4(Ipv4Addr::LOCALHOST))?;
+    let identity = authority.server(&[&host, &address], IpAddr::V4(Ipv4Addr::LOCALHOST))?;
     let serving = region.clone();
     let token = tasks.token();
     tasks.start("Resource Manager API", async move {

@@ -19,6 +19,11 @@ fn the_commands_in_refusals_work() {
     run(include_str!("az_remedies.sh"));
 }
 
+#[test]
+fn the_azure_cli_manages_what_is_around_a_cluster() {
+    run(include_str!("az_around.sh"));
+}
+
 /// Logs in, and runs what a user types. `$KUBECTL` is kubectl.
 fn run(commands: &str) {
     let script = [include_str!("az_login.sh"), commands].concat();

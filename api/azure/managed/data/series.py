@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Adds the sizes of series.csv to sizes.csv, prices.csv and ratios.csv. Rows from other sources stay as they are.
+"""Adds the sizes of series.csv to sizes.csv, prices.csv and ratios.csv. Rows from other sources keep their prices.
 
 A row of series.csv describes the first size of a series: its memory, temporary disk and Linux price in five regions.
 These grow with the vCPUs. `96:672` is a size with 96 vCPUs that has less memory, 672 GiB. `data_disks` is for each
@@ -76,8 +76,23 @@ def price_rows(series: Row, size: Row, scale: Decimal, reserved: dict[tuple[str,
     return rows
 
 
+def borrow_discounts(prices: list[Row]) -> None:
+    """Gives a size without prices for reservations its discounts in the first region that has them."""
+    linux = {(row["name"], row["region"]): row for row in prices if row["os"] == "linux"}
+    known = {place: dict(row) for place, row in linux.items()}
+    for (name, _), row in linux.items():
+        for term in RESERVATIONS:
+            models = [known[name, region] for region in REGIONS if known.get((name, region), {}).get(term)]
+            if models and not row.get(term):
+                share = Decimal(models[0][term]) / Decimal(models[0]["usd_per_hour"])
+                row[term] = number(Decimal(row["usd_per_hour"]) * share)
+                note = f"; reservation: discount in {models[0]['region']}"
+                row["source"] = row["source"].removesuffix(note) + note
+
+
 def main() -> None:
     prices = [row for row in read("prices.csv") if row["source"] != SOURCE]
+    borrow_discounts(prices)
     ratios = [row for row in read("ratios.csv") if row["source"] != SOURCE]
     listed = {row["name"] for row in prices}
     sizes = {row["name"]: row for row in read("sizes.csv") if row["name"] in listed}

@@ -4,10 +4,10 @@
 //! | layer, from the top | modules |
 //! |---|---|
 //! | requests | `arm` (routes in `arm/router.rs`); `apimodel` turns a file into a request |
-//! | background work | `run` starts it: `upgrade`, `load_balancer`, and the life cycle of `kelson_clusters` |
+//! | background work | `run` starts it: `upgrade`, `load_balancer`, `volumes`, the life cycle of `kelson_clusters` |
 //! | what AKS adds to that life cycle | `cluster/profile.rs`, `region/provider.rs` |
 //! | records | `region` |
-//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `billing` |
+//! | rules | `cluster`, `pool`, `property`, `resource`, `rbac`, `template`, `billing`, `validation` |
 //! | services around clusters | `login`, `logs`, `workspaces`, `vault` |
 //! | sizes and prices | `catalogue`, with the files of `data/` |
 
@@ -33,7 +33,9 @@ mod secrets;
 pub mod template;
 pub mod text;
 pub mod upgrade;
+mod validation;
 mod vault;
+mod volumes;
 mod workspaces;
 
 use kelson_clusters::{advance, health, ipv4_range};

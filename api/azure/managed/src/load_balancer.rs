@@ -43,9 +43,7 @@ pub async fn run(region: Arc<Region>) {
 }
 
 fn is_served(cluster: &Cluster) -> bool {
-    let is_running =
-        !cluster.stopped && !cluster.deleting && !cluster.version.is_empty() && cluster.extensions.asleep.is_none();
-    is_running && cluster.has_load_balancers()
+    cluster.is_running() && cluster.has_load_balancers()
 }
 
 /// Serves one cluster while it runs. Returns its key.

@@ -20,6 +20,7 @@ impl Region {
             self.clone().follow_clock().boxed(),
             crate::workspaces::run(self.clone()).boxed(),
             crate::load_balancer::run(self.clone()).boxed(),
+            crate::volumes::run(self.clone()).boxed(),
             crate::upgrade::automatic::run(self.clone()).boxed(),
         ];
         self.fleet.clone().run(begun, tasks, shutdown).boxed()

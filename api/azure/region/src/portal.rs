@@ -45,6 +45,7 @@ pub fn new(region: &Arc<Region>, socket: &PortalSocket, explain: Arc<dyn Explain
         prices: Some(Arc::new(ListPrices)),
         assets: assets(),
     });
+    region.set_portal_origin(&socket.origin);
     let user = region.identity().user.clone();
     let administrator = api(true);
     Site::new(portal, socket, Arc::new(move |portal: &Portal| portal.region_link(&user, administrator.clone())))

@@ -18,10 +18,13 @@ pub enum Task {
     AutomaticUpgrades,
     Autoscaler,
     LogDelivery,
+    CsiNodes,
+    VolumeBilling,
+    NodeRepair,
 }
 
 impl Task {
-    pub const ALL: [Task; 9] = [
+    pub const ALL: [Task; 12] = [
         Task::ControlPlane,
         Task::Vms,
         Task::Backups,
@@ -31,6 +34,9 @@ impl Task {
         Task::AutomaticUpgrades,
         Task::Autoscaler,
         Task::LogDelivery,
+        Task::CsiNodes,
+        Task::VolumeBilling,
+        Task::NodeRepair,
     ];
 
     /// Its name in documents and metrics.
@@ -45,6 +51,9 @@ impl Task {
             Task::AutomaticUpgrades => "automatic-upgrades",
             Task::Autoscaler => "autoscaler",
             Task::LogDelivery => "log-delivery",
+            Task::CsiNodes => "csi-nodes",
+            Task::VolumeBilling => "volume-billing",
+            Task::NodeRepair => "node-repair",
         }
     }
 }

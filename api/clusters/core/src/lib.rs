@@ -4,7 +4,7 @@
 //!
 //! | layer, from the top | modules |
 //! |---|---|
-//! | work on running clusters | `upgrade`, `autoscaler`, `advance` |
+//! | work on running clusters | `upgrade`, `autoscaler`, `repair`, `advance` |
 //! | operations and their records; the traits `Host` and `Provider` | `region` |
 //! | the names, sizes and labels of nodes | `profile`, `plain`, `kind` |
 //! | rules | `cluster`, `pool`, `backup`, `test_cluster` |
@@ -24,6 +24,7 @@ pub mod plain;
 pub mod pool;
 pub mod profile;
 pub mod region;
+mod repair;
 pub mod test_cluster;
 pub mod text;
 mod upgrade;

@@ -12,7 +12,7 @@ use crate::plain::Shape;
 use crate::pool::labels::{INSTANCE_TYPE, ZONE};
 use crate::pool::real::POOL_LABEL;
 use crate::pool::{NodeCapacity, NodeSpec, NodeVm, Pool, PoolRecord, SizeSpec};
-use crate::test_cluster::TestProfile;
+use crate::test_cluster::{Ipv6Ranges, TestProfile};
 
 /// Keys of the labels that a profile gives its nodes.
 pub struct LabelKeys {
@@ -133,6 +133,11 @@ pub trait Profile: ClusterRecord {
         self.test_profile().is_some_and(|profile| profile.kind_cluster.is_some())
     }
 
+    /// The second ranges of its Services and simulated pods, if its provider has made it dual-stack.
+    fn ipv6_ranges(&self) -> Option<Ipv6Ranges> {
+        None
+    }
+
     /// Whether its nodes come with a network plugin. Otherwise they are not ready until the user installs one.
     fn has_network_plugin(&self) -> bool {
         true
@@ -150,6 +155,11 @@ pub trait Profile: ClusterRecord {
 
     /// Whether an upgrade passes over disruption budgets now.
     fn is_upgrade_forced(&self) -> bool {
+        false
+    }
+
+    /// Whether nodes that stay unready are rebooted and replaced.
+    fn repairs_nodes(&self) -> bool {
         false
     }
 

@@ -37,13 +37,17 @@ impl Description {
         }
 
         let network = &self.network;
+        let has_kubenet = network.plugin == "kubenet" && self.pools.iter().all(|pool| pool.os == Os::Linux);
+        if network.plugin == "kubenet" && !has_kubenet {
+            notes.push("Windows pools do not work with kubenet; the cluster gets Azure CNI Overlay".into());
+        }
         let mut properties = json!({
             "kubernetesVersion": version,
             "dnsPrefix": self.dns_prefix,
             "agentPoolProfiles": pools,
             "networkProfile": {
-                "networkPlugin": if network.plugin == "kubenet" { "kubenet" } else { "azure" },
-                "networkPluginMode": (network.plugin != "kubenet").then_some("overlay"),
+                "networkPlugin": if has_kubenet { "kubenet" } else { "azure" },
+                "networkPluginMode": (!has_kubenet).then_some("overlay"),
                 "networkPolicy": if network.policy.is_empty() { "none" } else { &network.policy },
                 "podCidr": network.pod_cidr,
                 "serviceCidr": network.service_cidr,

@@ -6,22 +6,11 @@ use super::error::{ModelError, Result};
 use super::field::Field;
 use super::network::Network;
 use crate::catalogue::Os;
+use crate::pool::distro::{self, DISTRO_TAG};
 
 /// Names of images that aks-engine no longer takes, and what it names instead.
 const OLD_DISTROS: &[(&str, &str)] =
     &[("aks", "aks-ubuntu-16.04"), ("aks-1804", "aks-ubuntu-18.04"), ("aks-docker-engine", "aks-ubuntu-16.04")];
-const DISTROS: &[&str] = &[
-    "ubuntu",
-    "ubuntu-18.04",
-    "ubuntu-20.04",
-    "ubuntu-18.04-gen2",
-    "ubuntu-20.04-gen2",
-    "aks-ubuntu-16.04",
-    "aks-ubuntu-18.04",
-    "aks-ubuntu-20.04",
-    "flatcar",
-    "acc-16.04",
-];
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Pool {
@@ -86,7 +75,8 @@ fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Res
     if let Some(disk) = disk.filter(|_| os_disk_gib > 2048) {
         return Err(disk.error("must be 0 to 2048"));
     }
-    check_distro(profile, notes)?;
+    let mut tags = profile.get("customVMTags").map_or(Ok(BTreeMap::new()), |tags| tags.texts())?;
+    tags.extend(read_distro(profile)?.map(|name| (DISTRO_TAG.into(), name)));
     let availability = profile.get("availabilityProfile").map_or(Ok("VirtualMachineScaleSets"), |one| one.text())?;
     let is_availability_set = availability.eq_ignore_ascii_case("AvailabilitySet");
     if !is_availability_set && !availability.eq_ignore_ascii_case("VirtualMachineScaleSets") {
@@ -118,23 +108,22 @@ fn read_pool(profile: &Field, network: &Network, notes: &mut Vec<String>) -> Res
         is_ephemeral: is("storageProfile", &["Ephemeral"])?,
         zones: zones(profile)?,
         labels: profile.get("customNodeLabels").map_or(Ok(BTreeMap::new()), |labels| labels.texts())?,
-        tags: profile.get("customVMTags").map_or(Ok(BTreeMap::new()), |tags| tags.texts())?,
+        tags,
         max_pods,
         extensions,
     })
 }
 
-fn check_distro(profile: &Field, notes: &mut Vec<String>) -> Result<()> {
-    let Some(distro) = profile.get("distro") else { return Ok(()) };
+fn read_distro(profile: &Field) -> Result<Option<String>> {
+    let Some(distro) = profile.get("distro") else { return Ok(None) };
     let text = distro.text()?;
     if let Some((_, new)) = OLD_DISTROS.iter().find(|(old, _)| *old == text) {
         return Err(distro.error(format!("{text} is no longer an image; write {new}")));
     }
-    if !DISTROS.contains(&text) {
-        return Err(distro.error(format!("{text:?} is none of {}", DISTROS.join(", "))));
+    if distro::system(text).is_none() {
+        return Err(distro.error(format!("{text:?} is none of {}", distro::names().join(", "))));
     }
-    notes.push(format!("{}: nodes here have one image for each system", distro.path));
-    Ok(())
+    Ok(Some(text.into()))
 }
 
 /// Scripts of a pool by name, those before the installation included.

@@ -37,6 +37,9 @@ impl Description {
         if self.addons.iter().any(|addon| addon.name == "cluster-autoscaler" && addon.is_enabled) {
             notes.push("only managed clusters have the cluster-autoscaler".into());
         }
+        if self.pools.iter().any(|pool| pool.tags.contains_key(crate::pool::distro::DISTRO_TAG)) {
+            notes.push("only the nodes of managed clusters report the distro of their pool".into());
+        }
         (config, notes)
     }
 }

@@ -183,3 +183,11 @@ fn secrets_are_not_kept() {
     let described = format!("{:?}", sample(include_str!("../../testdata/apimodel-06.json")));
     assert!(!described.contains("Sample-Only-2468"));
 }
+
+#[test]
+fn the_distro_of_a_pool_reaches_the_cluster() {
+    let mut model: serde_json::Value = serde_json::from_str(include_str!("../../testdata/apimodel-02.json")).unwrap();
+    model["properties"]["agentPoolProfiles"][0]["distro"] = "flatcar".into();
+    let (cluster, _) = sample(&model.to_string()).document(crate::catalogue::Catalogue::embedded(), &["1.35.0".into()]);
+    assert_eq!(cluster["properties"]["agentPoolProfiles"][0]["tags"]["kelson-distro"], "flatcar");
+}

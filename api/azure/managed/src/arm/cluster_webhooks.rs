@@ -140,7 +140,12 @@ pub fn user_of(region: &Region, token: &str) -> Option<EntraUser> {
     let object = region.login.authenticate_for_cluster(token, now() / 1000)?;
     let identity = region.identity();
     let groups = region.groups_of(&object);
-    Some(EntraUser { name: if object == identity.user_object() { identity.user.clone() } else { object }, groups })
+    let name = match region.accounts.get(&object) {
+        Some(user) if user.is_user => user.login.clone(),
+        _ if object == identity.user_object() => identity.user.clone(),
+        _ => object,
+    };
+    Some(EntraUser { name, groups })
 }
 
 fn review_token(region: &Region, cluster: &Cluster, spec: &TokenReviewSpec) -> Value {
@@ -158,6 +163,8 @@ fn is_allowed(region: &Region, cluster: &Cluster, spec: &SubjectAccessReviewSpec
     }
     let identity = region.identity();
     principals.push(if spec.user() == identity.user { identity.user_object() } else { spec.user().to_lowercase() });
+    principals
+        .extend(super::accounts::all(region, true).find(|user| user.login == spec.user()).map(|user| user.id.clone()));
 
     let attributes = Some(spec.resource_attributes().json()).filter(|found| found.is_object());
     let attributes = ResourceAttributes::of(attributes.unwrap_or(spec.non_resource_attributes().json()));

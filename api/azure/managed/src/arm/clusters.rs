@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use http::Method;
+use kelson_objects::azure::ManagedClusterProperties;
 use serde_json::{Value, json};
 
 use super::changes::{self, abort, check_running, throttle};
@@ -15,7 +16,9 @@ use crate::property;
 use crate::region::{OperationKind, Region};
 use crate::resource::documents::{CLUSTERS, Properties, Resource};
 use crate::test_cluster::{PROFILE_FIELD, TestProfile};
+use crate::upgrade::budgets::{self, StrictBudgets};
 use crate::upgrade::removed_apis;
+use crate::validation;
 
 /// All clusters, or those of one group.
 pub fn list(region: &Region, group: Option<&str>) -> ArmResult<Reply> {
@@ -91,6 +94,10 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, mut body: Value
     let before = region.clusters.get(key);
     let caller = &request.caller;
     let profile = take_profile(region, request, &mut body)?;
+    let budgets = match before.as_deref().filter(|before| upgrades_nodes(before, &body)) {
+        Some(before) => StrictBudgets::read(region, before).await?,
+        None => StrictBudgets::default(),
+    };
     let change = |record: &mut Option<Cluster>| {
         request.check_etag(record.as_ref().map(Cluster::etag).as_deref())?;
         check_running(record.as_ref())?;
@@ -103,8 +110,11 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, mut body: Value
         check_profile(region, &cluster, record.as_ref())?;
         region.check_provisioning(&cluster, record.as_ref())?;
         region.check_quota(key, &cluster)?;
+        validation::check(region, &cluster, record.as_ref())?;
+        budgets.check(&cluster)?;
         region.place_pools(&mut cluster, record.as_ref())?;
         if record.is_none() {
+            validation::check_password(Value::of_resource(&body))?;
             region.assign_identity(&mut cluster)?;
         }
         region.link(&mut cluster, record.as_ref())?;
@@ -119,6 +129,11 @@ async fn put(region: &Arc<Region>, request: &Request, key: &str, mut body: Value
     let (cluster, operation) = region.begin(key, kind, change).await?;
     let reply = Reply::json(if before.is_none() { 201 } else { 200 }, cluster.document());
     Ok(reply.started(region, &cluster.location, &operation))
+}
+
+fn upgrades_nodes(before: &Cluster, body: &Value) -> bool {
+    let mut pools = ManagedClusterProperties::of_resource(body).agent_pool_profiles().iter();
+    pools.any(|pool| budgets::is_upgrade(before, pool.name(), pool.orchestrator_version()))
 }
 
 /// The profile that a request for a test cluster names.

@@ -21,7 +21,11 @@ fn kubeconfig(region: &Region, cluster: &Cluster, role: &str) -> ArmResult<Strin
     }
     let stored = || region.host.stored_credentials(&cluster.uid).filter(|_| cluster.stopped);
     let not_running = || ArmError::not_allowed_now(format!("The control plane of {} is not running.", cluster.name));
-    let credentials = region.host.credentials(&cluster.uid).or_else(stored).ok_or_else(not_running)?;
+    let mut credentials = region.host.credentials(&cluster.uid).or_else(stored).ok_or_else(not_running)?;
+    let address = cluster.address();
+    if !address.is_local() {
+        credentials.server = format!("https://{}:{}", address.host, address.port);
+    }
     let write = if is_static { cluster::kubeconfig } else { cluster::entra_kubeconfig };
     Ok(STANDARD.encode(write(cluster, &credentials, role)))
 }

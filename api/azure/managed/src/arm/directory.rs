@@ -1,18 +1,18 @@
-//! The directory of the tenant: its user, service principals and groups, in the forms of Microsoft Graph and of the
+//! The directory of the tenant: its users, service principals and groups, in the forms of Microsoft Graph and of the
 //! older Azure AD Graph. Terraform's provider looks itself up, and the Azure CLI the subjects of role assignments.
 
 use http::Method;
 use kelson_objects::{List, Object};
 use serde_json::{Value, json};
 
-use super::request::{Reply, Request, no_such_path};
+use super::accounts::{self, missing};
+use super::request::{Reply, Request};
 use crate::error::{ArmError, ArmResult};
 use crate::guid::{guid, random_guid};
-use crate::login::Identity;
 use crate::region::{GROUPS, Region};
 use crate::resource::documents::{DirectoryObject, IDENTITIES, Properties, Resource, UserAssignedIdentityProperties};
 
-/// The region's own service principal, and those of the managed identities.
+/// The region's own service principal, and those of applications and managed identities.
 fn principals(region: &Region) -> Vec<Value> {
     let identity = region.identity();
     let principal = |id: Value, app: Value, name: Value, kind: &str| {
@@ -24,6 +24,9 @@ fn principals(region: &Region) -> Vec<Value> {
     };
     let mut all =
         vec![principal(identity.principal_object().into(), json!(identity.client_id), "kelson".into(), "Application")];
+    for one in accounts::all(region, false).filter(|one| one.principal.is_some()) {
+        all.push(principal(json!(one.principal), json!(one.login), json!(one.display_name), "Application"));
+    }
     for (_, one) in region.resources_of(IDENTITIES) {
         let ids = UserAssignedIdentityProperties::of_resource(&one);
         let name = Resource::of(&one).name();
@@ -48,20 +51,25 @@ fn groups(region: &Region) -> Vec<Value> {
 
 /// The objects with these ids.
 fn by_ids(region: &Region, ids: &List<String>) -> Vec<Value> {
-    let all = [principals(region), groups(region), vec![user(region.identity())]].concat();
+    let all = [principals(region), groups(region), users(region)].concat();
     all.into_iter().filter(|object| DirectoryObject::of(object).id().is_some_and(|id| ids.contains(id))).collect()
 }
 
-fn user(identity: &Identity) -> Value {
-    let id = identity.user_object();
+fn users(region: &Region) -> Vec<Value> {
+    let identity = region.identity();
+    let others = accounts::all(region, true).map(|one| user(&one.id, &one.login, &one.display_name));
+    [user(&identity.user_object(), &identity.user, "Administrator")].into_iter().chain(others).collect()
+}
+
+fn user(id: &str, login: &str, name: &str) -> Value {
     json!({
         "@odata.type": "#microsoft.graph.user",
         "id": id,
         "objectId": id,
         "objectType": "User",
-        "displayName": "Administrator",
-        "mail": identity.user,
-        "userPrincipalName": identity.user,
+        "displayName": name,
+        "mail": login,
+        "userPrincipalName": login,
     })
 }
 
@@ -81,12 +89,7 @@ pub fn path_of<'a>(region: &Region, path: &'a [&'a str]) -> Option<&'a [&'a str]
     }
 }
 
-fn missing(name: &str) -> ArmError {
-    let message = format!("Resource '{name}' does not exist or one of its queried references is not present.");
-    ArmError::new(404, "Request_ResourceNotFound", message)
-}
-
-/// Responds to a request of the region's user or service principal. Managed identities have no rights here.
+/// Responds to a request of the region's user or service principal. Other principals have no rights here.
 pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResult<Reply> {
     if !request.caller.is_owner {
         let message = "Insufficient privileges to complete the operation.";
@@ -97,13 +100,20 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
         objects.into_iter().find(|object| is_named(object, name)).map(Reply::ok).ok_or_else(|| missing(name))
     };
     let group = |id: &str| region.resources.get(&format!("{GROUPS}{id}")).ok_or_else(|| missing(id));
-    let user = user(region.identity());
     match (&request.method, path) {
         (&Method::GET, ["serviceprincipals"]) => Ok(Reply::list(principals(region))),
         (&Method::GET, ["serviceprincipals", name]) => one(principals(region), name),
-        (&Method::GET, ["users"]) => Ok(Reply::list(vec![user])),
-        (&Method::GET, ["users", name]) => one(vec![user], name),
-        (&Method::GET, ["me"]) => Ok(Reply::ok(user)),
+        (&Method::GET, ["users"]) => Ok(Reply::list(users(region))),
+        (&Method::GET, ["users", name]) => one(users(region), name),
+        (&Method::GET, ["me"]) => one(users(region), &region.identity().user),
+        (&Method::POST, ["users"]) => {
+            let id = accounts::create_user(region, request).await?;
+            Ok(Reply::json(201, one(users(region), &id)?.into_document()))
+        }
+        (&Method::POST, ["serviceprincipals"]) => {
+            let id = accounts::create_principal(region, request).await?;
+            Ok(Reply::json(201, one(principals(region), &id)?.into_document()))
+        }
         (&Method::GET, ["groups"]) => Ok(Reply::list(groups(region))),
         (&Method::GET, ["groups", name]) => one(groups(region), name),
         (&Method::GET, ["groups", id, "members"]) => {
@@ -137,7 +147,7 @@ pub async fn route(region: &Region, request: &Request, path: &[&str]) -> ArmResu
             // The older form names the list `objectIds`.
             Ok(Reply::list(by_ids(region, List::of(body.get("ids").unwrap_or(&body["objectIds"])))))
         }
-        _ => Err(no_such_path(request)),
+        _ => accounts::route(region, request, path).await,
     }
 }
 

@@ -9,8 +9,8 @@ use http::Method;
 
 use super::request::{Handling, Reply, Request, boxed, no_such_path};
 use super::{
-    cluster_operations, clusters, compute, extensions, generic, groups, locations, reservations, roles, scale_sets,
-    subscriptions, vaults,
+    cluster_operations, clusters, compute, consumption, extensions, features, generic, groups, locations, reservations,
+    roles, scale_sets, subscriptions, vaults,
 };
 use crate::cluster::ClusterRecord;
 use crate::error::{ArmError, ArmResult};
@@ -134,6 +134,19 @@ async fn in_subscription(region: &Arc<Region>, request: &Request, path: &[&str])
         }
         ["providers", "kelson.clusters", "sleeping"] if is_get => Ok(extensions::sleeping_clusters(region)),
         ["providers", "kelson.clusters", "metrics"] if is_get => Ok(boxed(extensions::metrics(region)).await),
+        ["providers", "microsoft.consumption", "usagedetails"] if is_get => consumption::list(region, request, None),
+        [
+            "providers",
+            "microsoft.billing",
+            "billingperiods",
+            month,
+            "providers",
+            "microsoft.consumption",
+            "usagedetails",
+        ] if is_get => consumption::list(region, request, Some(month)),
+        ["providers", "microsoft.features", rest @ ..] if matches!(rest, ["features" | "providers", ..]) => {
+            boxed(features::route(region, request, rest)).await
+        }
         ["resourcegroups"] if is_get => Ok(groups::list(region)),
         ["resourcegroups", group] => boxed(groups::one(region, request, group)).await,
         ["resourcegroups", group, "resources"] if is_get => generic::list_all(region, request, Some(group)),

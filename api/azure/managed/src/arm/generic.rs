@@ -15,6 +15,7 @@ use crate::guid::guid;
 use crate::region::Region;
 use crate::resource::documents::{Properties, Resource, WorkspaceProperties};
 use crate::resource::{InlineChild, ResourceId, types};
+use crate::validation;
 use crate::vault::VAULTS;
 
 /// A request for a resource, a collection or an action.
@@ -40,6 +41,7 @@ async fn respond(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
         Method::PUT | Method::PATCH if id.is_resource() => put(region, request, &id).await,
         Method::DELETE if id.is_resource() => {
             let Some(resource) = region.resource(&id.text) else { return Ok(Reply::empty(204)) };
+            validation::check_deletion(region, &id.text)?;
             region.delete_resource(&id).await?;
             let is_returned =
                 id.namespace.eq_ignore_ascii_case("Microsoft.Authorization") && !id.is("Microsoft.Authorization/locks");
@@ -164,6 +166,7 @@ async fn put(region: &Region, request: &Request, id: &ResourceId) -> ArmResult<R
         let resource = requested(before)?;
         region.authorize_resource(&request.caller, id, &resource, before)?;
         region.check_assignable(id, &resource, before)?;
+        validation::check_network_change(region, id, &resource)?;
         Ok(resource)
     });
     let (is_new, resource) = stored.await?;

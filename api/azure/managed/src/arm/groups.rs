@@ -12,6 +12,7 @@ use crate::error::{ArmError, ArmResult};
 use crate::region::{Group, Region};
 use crate::resource::documents::Resource;
 use crate::resource::is_group_name;
+use crate::validation;
 
 pub fn document(region: &Region, group: &Group) -> Value {
     let mut document = json!({
@@ -72,6 +73,7 @@ pub async fn one(region: &Arc<Region>, request: &Request, name: &str) -> ArmResu
         Method::GET => Ok(Reply::ok(document(region, &*find(region, name)?))),
         Method::DELETE => {
             let location = find(region, name)?.location.clone();
+            validation::check_group_deletion(region, &request.path())?;
             let operation = region.request_group_deletion(name).await?;
             Ok(Reply::empty(202).started(region, &location, &operation))
         }

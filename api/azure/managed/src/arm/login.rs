@@ -22,6 +22,7 @@ pub async fn route(region: &Region, request: &Request) -> Option<Reply> {
     let is_post = request.method == Method::POST;
     let token = |(status, body)| Reply::json(status, body);
     Some(match *path {
+        [] if request.method == Method::GET => Reply::html(200, way_to_portal(region.portal_origin.get()?)),
         ["metadata", "endpoints"] => Reply::ok(endpoints(region)),
         // As `ARM_CLOUD_METADATA_URL` wants them.
         ["metadata", "clouds"] => Reply::ok(json!([endpoints(region)])),
@@ -32,7 +33,11 @@ pub async fn route(region: &Region, request: &Request) -> Option<Reply> {
             let form = request.form();
             match form.iter().any(|(name, _)| name == "client_assertion") {
                 true => token(workload_identity::exchange(region, &form).await),
-                false => token(region.login.token(tenant, &form, seconds)),
+                false => {
+                    let accounts = region.accounts.list("").into_iter().map(|(_, account)| account).collect();
+                    let of_account = region.login.account_token(accounts, tenant, &form, seconds).await;
+                    token(of_account.unwrap_or_else(|| region.login.token(tenant, &form, seconds)))
+                }
             }
         }
         [_, "oauth2", "devicecode"] | [_, "oauth2", "v2.0", "devicecode"] if is_post => {
@@ -54,6 +59,16 @@ fn page(content: &str) -> String {
     format!(
         "<!doctype html><html lang=en><meta charset=utf-8><title>Kelson: sign in</title><h1>Sign in</h1>{content}</html>"
     )
+}
+
+/// `az aks browse` names its cluster in the fragment of the URL, which only the browser sees. The portal has a sign-in
+/// of its own.
+fn way_to_portal(origin: &str) -> String {
+    const SCRIPT: &str = r"<script>
+const names = location.hash.match(/resourceGroups\/([^/]+)\/.*managedClusters\/([^/]+)/i);
+location.replace(document.links[0].href + (names ? `cluster/${names[1]}/${names[2]}/` : ''));
+</script>";
+    page(&format!("<p><a href=\"{origin}/\">Open the portal</a></p>{SCRIPT}"))
 }
 
 /// Where everything of this cloud is: all of it here, so that no client falls back to a public host.

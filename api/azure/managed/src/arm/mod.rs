@@ -1,16 +1,19 @@
 //! The Resource Manager API: what each path and method does. Paths are matched without regard to case, and any
 //! `api-version` will do.
 
+mod accounts;
 mod changes;
 mod cluster_operations;
 mod cluster_webhooks;
 mod clusters;
 mod compute;
+mod consumption;
 mod credentials;
 mod deployments;
 mod directory;
 mod dispatch;
 mod extensions;
+mod features;
 mod generic;
 mod groups;
 mod locations;

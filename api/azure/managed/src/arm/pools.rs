@@ -13,6 +13,8 @@ use crate::pool::{self, INITIAL_TAINTS, PoolRecord};
 use crate::property::{self, Section};
 use crate::region::{OperationKind, Region, now};
 use crate::resource::documents::{AgentPoolDeleteMachinesParameter, POOLS, Properties};
+use crate::upgrade::budgets::StrictBudgets;
+use crate::validation;
 
 /// A request for the pools of a cluster, for one of them, or something of it.
 pub async fn one(region: &Arc<Region>, request: &Request, cluster: &Cluster, path: &[&str]) -> ArmResult<Reply> {
@@ -148,6 +150,10 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
     // An existing pool keeps the spelling of its name.
     let name = before.map_or(sent, |record| &record.pool.name).to_owned();
     let kind = before.map_or(OperationKind::Update, |before| kind_of(before, properties));
+    let budgets = match kind {
+        OperationKind::Upgrade => StrictBudgets::read(region, cluster).await?,
+        _ => StrictBudgets::default(),
+    };
 
     let put = |cluster: &mut Cluster| {
         request.check_etag(cluster.pool(&name).map(|record| cluster.pool_etag(record)).as_deref())?;
@@ -160,6 +166,8 @@ async fn put(region: &Arc<Region>, request: &Request, cluster: &Cluster, key: &s
             return Err(ArmError::parameter(INITIAL_TAINTS, message));
         }
         region.authorize_cluster(&request.caller, cluster, Some(&stored), &Value::Null)?;
+        validation::check(region, cluster, Some(&stored))?;
+        budgets.check(cluster)?;
         pool::check_all(cluster.live_pools().map(|record| &record.pool))
     };
     let (cluster, operation) = change(region, key, &name, kind, &put).await?;

@@ -149,3 +149,12 @@ fn a_wrong_file_is_refused_with_line_and_column() {
     let missing = Catalogue::load(std::path::Path::new("/nonexistent")).err().unwrap().to_string();
     assert!(missing.contains("is not a folder"), "{missing}");
 }
+
+#[test]
+fn the_default_size_can_be_reserved_everywhere() {
+    let catalogue = Catalogue::embedded();
+    for (location, _) in catalogue.locations() {
+        let price = catalogue.price(crate::pool::DEFAULT_SIZE, location, Os::Linux).unwrap();
+        assert!(price.reserved_1y.is_some() && price.reserved_3y.is_some(), "{location}");
+    }
+}

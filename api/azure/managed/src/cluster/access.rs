@@ -69,6 +69,17 @@ impl Cluster {
         if self.has_public_access() { self.configured_ranges() } else { AuthorizedRanges::new(Some(Vec::new())) }
     }
 
+    /// The clients that it serves while the region's machine is connected to its virtual network. That does not
+    /// connect the other machines that reach its port.
+    pub(crate) fn ranges_when_connected(&self) -> AuthorizedRanges {
+        let configured = self.configured_ranges();
+        if self.has_public_access() || self.address().is_local() {
+            return configured;
+        }
+        let own = [Ipv4Addr::LOCALHOST].into_iter().chain(self.address().host.parse().ok());
+        AuthorizedRanges::new(Some(own.filter(|ip| configured.allows((*ip).into())).map(Ipv4Net::from).collect()))
+    }
+
     /// The ranges of its profile. A malformed one, which an earlier release may have stored, allows no address.
     pub(crate) fn configured_ranges(&self) -> AuthorizedRanges {
         AuthorizedRanges::new(match self.access().authorized_ip_ranges() {

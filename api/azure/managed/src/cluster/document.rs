@@ -4,9 +4,11 @@ use serde_json::{Value, json};
 
 use super::Cluster;
 use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties, PoolUpgradeProfile};
+use super::dual_stack::IPV6_RANGES;
 use super::network::{API_HOST, POD_RANGE_SINCE};
 use super::test_profile::WITHIN_QUOTA;
 use super::version::Version;
+use super::windows::LICENCE_SINCE;
 use crate::guid::guid;
 use crate::pool::{NodeVm, Pool, PoolRecord};
 use crate::resource::documents::CLUSTERS;
@@ -64,9 +66,10 @@ impl Cluster {
         }
         self.show_outbound_addresses(&mut properties);
         self.show_private_names(&mut properties);
+        self.show_windows_profile(&mut properties);
 
         let mut envelope = self.envelope.clone();
-        for hidden in [PROFILE_FIELD, POD_RANGE_SINCE, API_HOST, WITHIN_QUOTA] {
+        for hidden in [PROFILE_FIELD, POD_RANGE_SINCE, API_HOST, IPV6_RANGES, WITHIN_QUOTA, LICENCE_SINCE] {
             envelope.remove(hidden);
         }
         if let Some(principal) = self.principal() {

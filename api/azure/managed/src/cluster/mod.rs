@@ -8,6 +8,7 @@ mod automatic;
 mod autoscaler_settings;
 mod document;
 pub(crate) mod documents;
+mod dual_stack;
 mod identity;
 mod kubeconfig;
 mod merge;
@@ -23,6 +24,7 @@ pub(crate) mod safeguards;
 pub(crate) mod secrets_store;
 mod test_profile;
 pub mod version;
+mod windows;
 
 use kelson_clusters::plain::Shape;
 use serde::{Deserialize, Serialize};
@@ -107,6 +109,11 @@ impl Cluster {
     /// The version that the control plane is to run.
     pub fn control_plane(&self) -> Version {
         Version::parse(&self.target_version).unwrap_or_else(Version::default_version)
+    }
+
+    /// Whether its control plane has started, and is to run.
+    pub(crate) fn is_running(&self) -> bool {
+        !self.stopped && !self.deleting && !self.version.is_empty() && self.extensions.asleep.is_none()
     }
 
     /// A pool, in any letter case.

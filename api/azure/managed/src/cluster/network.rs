@@ -4,11 +4,13 @@ use std::net::Ipv4Addr;
 
 use kelson_clusters::cluster::network::subnet;
 use kelson_clusters::region::Address;
+use kelson_common::cidr::Ipv4Net;
 use kelson_objects::Object;
 use serde_json::{Value, json};
 
 use super::Cluster;
 use super::documents::{ManagedClusterProperties, NetworkProfile};
+use super::dual_stack::is_ipv6;
 use crate::error::{ArmError, ArmResult};
 use crate::pool::real::MACHINE_TAG;
 
@@ -16,7 +18,9 @@ pub use kelson_clusters::cluster::network::{Range, range};
 
 const PROFILE: &str = "networkProfile";
 const POLICY: &str = "networkProfile.networkPolicy";
-/// Default range of pods.
+/// Azure's default range of pods, which has room for 256 nodes.
+const AZURE_PODS: &str = "10.244.0.0/16";
+/// The range of test clusters, and of those that leave the choice of their network to the region.
 const PODS: &str = "10.128.0.0/9";
 /// Settings that a cluster keeps from its creation on, and their defaults. An empty text means the default.
 const FIXED: [(&str, &str); 3] = [("serviceCidr", "10.0.0.0/16"), ("dnsServiceIP", ""), ("podCidr", PODS)];
@@ -42,8 +46,16 @@ impl Cluster {
 
     pub(crate) fn set_address(&mut self, address: Address) {
         self.port = address.port;
-        if address != self.address() {
+        self.envelope.remove(API_HOST);
+        if !address.is_local() {
             self.envelope.insert(API_HOST.into(), address.host.into());
+        }
+    }
+
+    /// Moves a cluster to the host that its region has now. One that was created at the loopback address stays there.
+    pub(crate) fn follow_host(&mut self, host: &str) {
+        if let Some(stored) = self.envelope.get_mut(API_HOST) {
+            *stored = host.into();
         }
     }
 
@@ -73,6 +85,16 @@ impl Cluster {
     /// Range of its pods.
     pub fn pod_cidr(&self) -> &str {
         Some(self.network().pod_cidr()).filter(|range| !range.is_empty()).unwrap_or(PODS)
+    }
+
+    /// Whether its pods take their addresses from the virtual network.
+    pub(crate) fn has_flat_network(&self) -> bool {
+        self.plugin() == ("azure", "")
+    }
+
+    /// The range of pods, if it has one and that is not the default, which is larger than Azure's.
+    pub(crate) fn chosen_pod_range(&self) -> Option<Ipv4Net> {
+        subnet(self.pod_cidr()).filter(|_| self.pod_cidr() != PODS && !self.has_flat_network())
     }
 
     /// Whether its nodes come with a network plugin. Otherwise they are not ready until the user installs one.
@@ -122,17 +144,37 @@ impl Cluster {
         if !self.network().json().is_object() {
             return Err(ArmError::parameter(PROFILE, format!("The {PROFILE} is not a JSON object.")));
         }
+        let is_chosen = !self.network().network_plugin().is_empty() || !self.ip_families().is_empty();
+        if self.ip_families().is_empty() {
+            self.set_fixed("ipFamilies", json!(before.map_or_else(|| vec!["IPv4"], Cluster::ip_families)));
+        }
         // The overlay is the default only together with the plugin.
         if self.network().network_plugin().is_empty() {
             self.properties.network_profile_mut().set_network_plugin("azure");
             self.properties.network_profile_mut().set_network_plugin_mode("overlay");
         }
         self.check_plugin(before)?;
-        let is_flat = self.plugin() == ("azure", "");
+
+        let ipv6 = self.requested_ipv6(before)?;
+        // Pods of a flat network are in the subnet of the nodes: Terraform refuses such a cluster with a podCidr.
+        let default_pods = if self.has_flat_network() {
+            ""
+        } else if is_chosen && self.has_network_plugin() && !self.is_for_tests() {
+            AZURE_PODS
+        } else {
+            PODS
+        };
+        self.take_ipv4_ranges(before, default_pods)?;
+        if let Some(ranges) = ipv6 {
+            self.set_ipv6(ranges);
+        }
+        Ok(())
+    }
+
+    fn take_ipv4_ranges(&mut self, before: Option<&Cluster>, default_pods: &str) -> ArmResult<()> {
         for (name, default) in FIXED {
             self.take_range_list(name, before)?;
-            // Pods of a flat network are in the subnet of the nodes: Terraform refuses such a cluster with a podCidr.
-            let default = if is_flat && name == "podCidr" { "" } else { default };
+            let default = if name == "podCidr" { default_pods } else { default };
             let value = before.map_or(default, |before| before.fixed(name));
             if self.fixed(name).is_empty() && !value.is_empty() {
                 self.set_fixed(name, value.into());
@@ -155,12 +197,15 @@ impl Cluster {
         Ok(())
     }
 
-    /// Has all nodes replaced if the move to the overlay has changed the range of pods: a Node keeps its `podCIDR`.
+    /// Has all nodes replaced if the ranges of pods have changed: a Node keeps its `podCIDRs`.
     pub(super) fn take_pod_range_change(&mut self, before: Option<&Cluster>, now: u64) -> ArmResult<()> {
-        if before.is_none_or(|before| before.pod_cidr() == self.pod_cidr()) {
+        if before
+            .is_none_or(|before| before.pod_cidr() == self.pod_cidr() && before.ipv6_ranges() == self.ipv6_ranges())
+        {
             return Ok(());
         }
         if self.has_real_vms() {
+            self.check_real_network()?;
             return Err(invalid("podCidr", self.pod_cidr(), "real VMs keep their range, so leave the parameter out"));
         }
         self.envelope.insert(POD_RANGE_SINCE.into(), now.into());
@@ -209,12 +254,13 @@ impl Cluster {
         if before.is_some_and(|before| before.network().json()[&plural] == list) {
             return Ok(());
         }
-        match list.as_array().map(Vec::as_slice) {
-            None | Some([]) => {}
-            Some([one]) if self.fixed(name).is_empty() || *one == self.fixed(name) => {
+        let ipv4: Vec<&Value> = list.as_array().into_iter().flatten().filter(|range| !is_ipv6(range)).collect();
+        match ipv4[..] {
+            [] => {}
+            [one] if self.fixed(name).is_empty() || *one == self.fixed(name) => {
                 self.set_fixed(name, one.clone());
             }
-            Some(_) => return Err(invalid(&plural, &list.to_string(), &format!("it must hold only the {name}"))),
+            _ => return Err(invalid(&plural, &list.to_string(), &format!("its only IPv4 range must be the {name}"))),
         }
         Ok(())
     }

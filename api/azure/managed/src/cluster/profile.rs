@@ -4,6 +4,7 @@ use kelson_clusters::kind;
 use kelson_clusters::plain::Shape;
 use kelson_clusters::pool::NodeCapacity;
 use kelson_clusters::profile::{LabelKeys, Offer, Profile, Provisioner, Terms, plain_node_name};
+use kelson_clusters::test_cluster::Ipv6Ranges;
 use serde_json::{Value, json};
 
 use super::documents::ManagedClusterProperties;
@@ -156,6 +157,10 @@ impl Profile for Cluster {
         Cluster::network_policy(self)
     }
 
+    fn ipv6_ranges(&self) -> Option<Ipv6Ranges> {
+        Cluster::ipv6_ranges(self)
+    }
+
     fn has_earlier_pod_range(&self, created: u64, now: u64) -> bool {
         // While the clock is behind the change, a replacement would count as old again.
         let since = self.envelope.get(POD_RANGE_SINCE).and_then(Value::as_u64);
@@ -164,6 +169,11 @@ impl Profile for Cluster {
 
     fn is_upgrade_forced(&self) -> bool {
         removed_apis::is_forced_now(self)
+    }
+
+    /// The failures that a test gives its nodes last until the test ends them.
+    fn repairs_nodes(&self) -> bool {
+        !self.is_for_tests() && self.is_running()
     }
 
     fn autoscaler_settings(&self) -> &Value {

@@ -62,6 +62,10 @@ impl Cluster {
                 "Real VMs always have the region's network plugin. Choose azure or kubenet, or simulated VMs.";
             return Err(ArmError::parameter("networkProfile.networkPlugin", message));
         }
+        if self.ipv6_ranges().is_some() {
+            let message = "Real VMs have only IPv4. Use simulated VMs, or a test cluster with `ipv6` in its file.";
+            return Err(ArmError::parameter(super::dual_stack::FAMILIES, message));
+        }
         let pods = self.real_pod_cidr().unwrap_or_default();
         for (name, range) in [("serviceCidr", self.service_cidr()), ("podCidr", pods.as_str())] {
             if parse_ipv4(range).is_some_and(|range| range.contains(&NODE_SUBNET) || NODE_SUBNET.contains(&range)) {

@@ -37,6 +37,11 @@ impl Cluster {
         self.test_profile().and_then(|profile| profile.kind_cluster).is_none_or(|kind| kind.load_balancers)
     }
 
+    /// Whether the sizes of its simulated VMs limit their disks. An imported cluster has CSINodes of its own.
+    pub(crate) fn has_disk_limits(&self) -> bool {
+        !self.is_for_tests() && !self.extensions.is_imported
+    }
+
     /// The profile is stored as a text, so that the searches for secrets and resource ids pass over it.
     pub(crate) fn set_test_profile(&mut self, profile: &TestProfile) {
         self.envelope.insert(PROFILE_FIELD.into(), json!(profile).to_string().into());

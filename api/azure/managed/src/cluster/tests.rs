@@ -117,6 +117,35 @@ fn networks_are_checked_completed_and_kept() {
 }
 
 #[test]
+fn a_cluster_gains_ipv6_and_keeps_it() {
+    let with = |before: Option<&Cluster>, profile: Value| {
+        let mut body = plain();
+        body["properties"]["networkProfile"] = profile;
+        merged(before, body)
+    };
+    let both = ["IPv4", "IPv6"];
+    let single = with(None, json!({"networkPlugin": "kubenet"})).unwrap();
+    let dual = with(Some(&single), json!({"ipFamilies": both})).unwrap();
+    assert_eq!(dual.properties["networkProfile"]["podCidrs"], json!(["10.244.0.0/16", "fd12:3456:789a::/64"]));
+    let repeated = with(Some(&dual), json!({"podCidrs": ["10.244.0.0/16"], "ipFamilies": []})).unwrap();
+    assert_eq!(repeated.properties["networkProfile"], dual.properties["networkProfile"]);
+
+    for change in [json!({"ipFamilies": ["IPv4"]}), json!({"podCidrs": ["10.244.0.0/16", "fd00::/64"]})] {
+        assert_eq!(with(Some(&dual), change).unwrap_err().code, "PropertyChangeNotAllowed");
+    }
+    for mistake in [
+        json!({"ipFamilies": ["IPv6"]}),
+        json!({"podCidrs": ["10.244.0.0/16", "fd00::/64"]}),
+        json!({"ipFamilies": both, "networkPlugin": "azure"}),
+        json!({"ipFamilies": both, "serviceCidrs": ["fd00::/64"]}),
+        json!({"ipFamilies": both, "podCidrs": ["fd00::/64", "fd01::/64"]}),
+        json!({"ipFamilies": both, "podCidrs": [":"]}),
+    ] {
+        assert_eq!(with(None, mistake).unwrap_err().target, "networkProfile.ipFamilies");
+    }
+}
+
+#[test]
 fn mistakes_have_their_public_codes() {
     let code = |change: &dyn Fn(&mut Value)| {
         let mut body = plain();

@@ -1,5 +1,6 @@
 //! The token service: what Azure's login library asks for, in the style of AD FS and of Entra.
 
+mod account;
 mod device;
 mod token;
 
@@ -13,6 +14,8 @@ use serde_json::{Value, json};
 use crate::guid::guid;
 use device::DeviceCodes;
 use token::Kind;
+
+pub(crate) use account::{Account, Password};
 
 /// How long an access token is valid, in seconds. The login library renews it by itself.
 const ACCESS_LIFE: u64 = 3600;
@@ -43,7 +46,12 @@ pub(crate) enum ClusterKey {
 /// The subject of a new token.
 #[derive(Clone, Copy)]
 enum Subject<'a> {
-    User,
+    User {
+        object: &'a str,
+        login: &'a str,
+        name: &'a str,
+        refresh_token: &'a str,
+    },
     /// With its object id.
     Application(&'a str),
 }
@@ -109,6 +117,11 @@ pub(crate) fn refused(error: &str, description: &str) -> TokenResponse {
     (status, json!({"error": error, "error_description": description}))
 }
 
+/// AD FS names the audience in `resource`.
+fn scope_of<'a>(resource: &'a str, scope: &'a str) -> &'a str {
+    if resource.contains(CLUSTER_AUDIENCE) { resource } else { scope }
+}
+
 impl Login {
     pub fn new(identity: Identity, url: &str) -> Login {
         let key = hmac::Key::new(hmac::HMAC_SHA256, identity.signing_key.as_bytes());
@@ -138,8 +151,10 @@ impl Login {
     /// `POST .../token` with this form.
     pub fn token(&self, tenant: &str, form: &[(String, String)], now: u64) -> TokenResponse {
         let field = |name: &str| form.iter().find(|(key, _)| key == name).map_or("", |(_, value)| value.as_str());
-        // AD FS names the audience in `resource`.
-        let scope = if field("resource").contains(CLUSTER_AUDIENCE) { field("resource") } else { field("scope") };
+        let scope = scope_of(field("resource"), field("scope"));
+        let object = &self.identity.user_object();
+        let refresh_token = &token::sign(&self.key, Kind::Refresh, now + REFRESH_LIFE);
+        let administrator = Subject::User { object, login: &self.identity.user, name: "Administrator", refresh_token };
         let principal = self.identity.principal_object();
         let issue = |subject| self.issue(tenant, field("client_id"), scope, subject, now);
         match field("grant_type") {
@@ -165,17 +180,17 @@ impl Login {
                     );
                     return refused("invalid_grant", &message);
                 }
-                issue(Subject::User)
+                issue(administrator)
             }
             "refresh_token" => match token::verify(&self.key, Kind::Refresh, field("refresh_token"), now) {
-                Ok(()) => issue(Subject::User),
+                Ok(()) => issue(administrator),
                 Err(why) => refused("invalid_grant", &format!("The refresh token {why}. Log in again.")),
             },
             "device_code" | "urn:ietf:params:oauth:grant-type:device_code" => {
                 // Entra's form names the code `device_code`, that of AD FS `code` too.
                 let code = if field("device_code").is_empty() { field("code") } else { field("device_code") };
                 match self.codes.redeem(code, now) {
-                    Ok(()) => issue(Subject::User),
+                    Ok(()) => issue(administrator),
                     Err(error) => refused(error, "The device code has not been approved."),
                 }
             }
@@ -269,11 +284,8 @@ impl Login {
     }
 
     fn issue(&self, tenant: &str, client: &str, scope: &str, subject: Subject<'_>, now: u64) -> TokenResponse {
-        let Identity { tenant: id, user, .. } = &self.identity;
-        let (object, is_user) = match subject {
-            Subject::User => (self.identity.user_object(), true),
-            Subject::Application(object) => (object.to_owned(), false),
-        };
+        let id = &self.identity.tenant;
+        let (Subject::User { object, .. } | Subject::Application(object)) = subject;
         let audience =
             if scope.contains(CLUSTER_AUDIENCE) { CLUSTER_AUDIENCE.into() } else { format!("{}/", self.url) };
 
@@ -282,8 +294,8 @@ impl Login {
             "exp": now + ACCESS_LIFE,
         });
         let mut access = json!({"aud": audience, "appid": client, "idtyp": "app", "ver": "1.0"});
-        if is_user {
-            let names = json!({"name": "Administrator", "preferred_username": user, "upn": user, "unique_name": user});
+        if let Subject::User { login: user, name, .. } = subject {
+            let names = json!({"name": name, "preferred_username": user, "upn": user, "unique_name": user});
             claims = merged(claims, names);
             access = merged(access, json!({"idtyp": "user", "scp": "openid profile user_impersonation"}));
         }
@@ -294,10 +306,10 @@ impl Login {
             "ext_expires_in": ACCESS_LIFE,
             "access_token": token::access(&self.key, &merged(claims.clone(), access)),
         });
-        if is_user {
+        if let Subject::User { refresh_token, .. } = subject {
             let session = json!({
                 "scope": scope,
-                "refresh_token": token::sign(&self.key, Kind::Refresh, now + REFRESH_LIFE),
+                "refresh_token": refresh_token,
                 "id_token": token::id(&self.key, &merged(claims, json!({"aud": client}))),
                 "client_info": URL_SAFE_NO_PAD.encode(json!({"uid": object, "utid": id}).to_string()),
             });

@@ -1,5 +1,6 @@
 //! The node pools of AKS: their rules, and the names, images and labels of their nodes.
 
+pub(crate) mod distro;
 mod limits;
 mod node;
 mod rules;
@@ -12,7 +13,7 @@ pub use kelson_clusters::pool::{
 pub(crate) use kelson_clusters::pool::{INITIAL_TAINTS, labels, real};
 pub(crate) use labels::is_label_name;
 pub(crate) use limits::check_new_settings;
-pub(crate) use node::labeled_node;
+pub(crate) use node::{DISK_ZONE_LABEL, labeled_node};
 pub use node::{latest_image, node_name, node_options, node_spec};
 pub(crate) use rules::{PoolRules, complete_with};
 pub use rules::{Surroundings, check_all, check_change, complete, target_version};

@@ -2,12 +2,16 @@
 
 use time::{Duration, OffsetDateTime};
 
+use super::distro::{self, DISTRO_TAG};
 use super::real::{POLICY_LABEL, REAL_LABEL};
 use super::{NodeSpec, NodeVm, Pool, PoolRecord, SizeSpec};
 use crate::catalogue::{NodeOptions, Os, VmSize};
 use crate::cluster::Cluster;
 use crate::cluster::version::{self, Version};
 use crate::test_cluster::{PLACEMENT_LABEL, node_kind};
+
+/// The topology key of the disk driver. Its value is empty outside of zones.
+pub(crate) const DISK_ZONE_LABEL: &str = "topology.disk.csi.azure.com/zone";
 
 /// The name of a node: that of its scale set and its number in base 36, as AKS has them.
 pub fn node_name(pool: &Pool, cluster_uid: &str, number: u32) -> String {
@@ -92,10 +96,15 @@ pub(crate) fn labeled_node(vm: &NodeVm, record: &PoolRecord, size: SizeSpec, clu
     if cluster.test_profile().is_some_and(|profile| profile.placement.is_some()) {
         labels.entry(PLACEMENT_LABEL.into()).or_insert_with(|| node_kind(record.is_real).into());
     }
+    if cluster.has_disk_limits() && !record.is_real {
+        let zone = if vm.zone.is_empty() { String::new() } else { format!("{}-{}", cluster.location, vm.zone) };
+        labels.insert(DISK_ZONE_LABEL.into(), zone);
+    }
     if size.gpus > 0 {
         labels.extend(["accelerator", "kubernetes.azure.com/accelerator"].map(|key| (key.into(), "nvidia".into())));
     }
-    let (os_image, kernel_version) = system(pool);
+    let chosen = pool.tags.get(DISTRO_TAG).and_then(|name| distro::system(name)).filter(|_| !pool.is_windows());
+    let (os_image, kernel_version) = chosen.unwrap_or_else(|| system(pool));
     let plain = NodeSpec::new(vm, pool, size);
     if cluster.is_for_tests() {
         labels.extend(plain.labels);

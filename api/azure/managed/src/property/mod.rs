@@ -7,7 +7,7 @@ mod request;
 mod table;
 
 pub use kelson_clusters::pool::overlay;
-pub use request::{accept, respell, respell_cluster, respell_key};
+pub use request::{accept, respell, respell_cluster, respell_key, value_at};
 pub use table::{Property, Section, State, all};
 
 #[cfg(test)]

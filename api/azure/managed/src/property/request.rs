@@ -205,3 +205,10 @@ pub fn accept(section: Section, fields: &mut Map<String, Value>, stored: &Value)
     respell(section, fields);
     TREES[section as usize].check_fields(fields, stored, "")
 }
+
+/// The value at a path of the table, such as `networkProfile.podCidr`; null if there is none.
+pub fn value_at<'a>(fields: &'a Map<String, Value>, path: &str) -> &'a Value {
+    let mut keys = path.split('.');
+    let first = keys.next().and_then(|key| fields.get(key)).unwrap_or(&Value::Null);
+    keys.fold(first, |value, key| &value[key])
+}

@@ -16,6 +16,9 @@ impl Region {
         for (key, stored) in self.clusters.list("") {
             let mut cluster = Cluster::clone(&stored);
             cluster.normalize();
+            if let Some(host) = self.host.shared_host() {
+                cluster.follow_host(host);
+            }
             self.link_issuer(&mut cluster);
             for warning in cluster.restriction_warnings() {
                 tracing::warn!("cluster {key}: {warning}; unset it");

@@ -21,8 +21,8 @@ mod usage_record;
 mod vaults;
 
 use std::ops::Deref;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use kelson_clusters::logs::LogFolders;
@@ -36,7 +36,7 @@ use crate::catalogue::Catalogue;
 use crate::cluster::{Cluster, ClusterRequest};
 use crate::compat::HostAdapter;
 use crate::error::{ArmError, ArmResult};
-use crate::login::{Identity, Login};
+use crate::login::{Account, Identity, Login};
 use crate::logs::feed::Feed;
 use crate::vault::Secret;
 use table::RecordTable;
@@ -86,6 +86,11 @@ pub struct Region {
     pub(crate) log_feeds_lock: tokio::sync::Mutex<()>,
     /// Held while the files of a workspace change.
     pub(crate) log_archives_lock: Arc<tokio::sync::Mutex<()>>,
+    /// Applications and users beside the owners, by their object ids.
+    pub(crate) accounts: RecordTable<Account>,
+    /// Registrations for previews, by `provider/name` in lower case.
+    pub(crate) features: RecordTable<Value>,
+    pub(crate) portal_origin: OnceLock<String>,
     /// What clusters used and use, by id.
     usage: RecordTable<UsageRecord>,
     pub(crate) login: Login,
@@ -150,6 +155,9 @@ impl Region {
                 log_feeds_begun: RecordTable::open(store.clone(), "/managed/log-feeds-begun/").await?,
                 log_feeds_lock: tokio::sync::Mutex::default(),
                 log_archives_lock: Arc::default(),
+                accounts: RecordTable::open(store.clone(), "/managed/accounts/").await?,
+                features: RecordTable::open(store.clone(), "/managed/features/").await?,
+                portal_origin: OnceLock::new(),
                 usage,
                 login: Login::new(identity, &config.url),
                 catalogue: Catalogue::embedded(),
@@ -169,6 +177,11 @@ impl Region {
     /// Names and secrets to log in with.
     pub fn identity(&self) -> &Identity {
         self.login.identity()
+    }
+
+    /// Says where `az aks browse` leads, such as `http://127.0.0.1:20002`. Only the first call counts.
+    pub fn set_portal_origin(&self, origin: &str) {
+        self.portal_origin.get_or_init(|| origin.into());
     }
 
     /// Notices each change of clusters, nodes, groups and operations from now on.
@@ -235,12 +248,16 @@ impl Region {
             cluster.uid = format!("{:08}", uuid::Uuid::new_v4().as_u128() % 100_000_000);
         }
         let port = cluster.test_profile().and_then(|profile| profile.api_server_port).map(u16::from);
-        let address = self.host.allocate_address(&cluster.uid, port).map_err(host_failed)?;
+        let mut address = self.host.allocate_address(&cluster.uid, port).map_err(host_failed)?;
         if let Some(port) = port
-            && let Some((_, other)) = self.clusters.list("").iter().find(|(_, other)| other.address() == address)
+            && let Some((_, other)) = self.clusters.list("").iter().find(|(_, other)| other.port == port)
         {
             let message = format!("The cluster {} has the port {port}. Choose another apiServerPort.", other.name);
             return Err(ArmError::conflict("AllocationFailed", message));
+        }
+        // The flags of a test cluster can switch its authentication off, so only its profile opens it to others.
+        if let Some(host) = self.host.shared_host().filter(|_| !cluster.is_for_tests()) {
+            address.host = host.into();
         }
         cluster.set_address(address);
         Ok(())

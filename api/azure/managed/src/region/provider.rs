@@ -26,6 +26,7 @@ use crate::health::Task;
 use crate::login::ClusterKey;
 use crate::pool::{GATEWAY, NodeSpec, NodeVm, RealVmPlan};
 use crate::test_cluster::TestProfile;
+use crate::{validation, volumes};
 
 #[async_trait::async_trait]
 impl Provider<Cluster> for Region {
@@ -40,6 +41,7 @@ impl Provider<Cluster> for Region {
             service_cidr: cluster.service_cidr().into(),
             pod_cidr: cluster.pod_cidr().into(),
             real_pod_cidr: cluster.real_pod_cidr(),
+            ipv6: cluster.ipv6_ranges(),
             members: cluster.members(),
             issuer: cluster.issuer().map(String::from),
             reviews: self.has_entra(cluster).then(|| self.review_service(cluster)).transpose()?,
@@ -55,7 +57,7 @@ impl Provider<Cluster> for Region {
     /// connected to the cluster's network.
     fn served_clients(&self, cluster: &Cluster) -> AuthorizedRanges {
         match &cluster.extensions.private_address {
-            Some(own) if self.host.is_connected_to(own.address) => cluster.configured_ranges(),
+            Some(own) if self.host.is_connected_to(own.address) => cluster.ranges_when_connected(),
             _ => cluster.authorized_ranges(),
         }
     }
@@ -66,7 +68,7 @@ impl Provider<Cluster> for Region {
         let is_closed = !ranges.allows(Ipv4Addr::LOCALHOST.into());
         if is_closed && !cluster.has_public_access() {
             tracing::warn!("cluster {key} has no public access; use `az aks command invoke` or --connected-network");
-        } else if is_closed {
+        } else if is_closed && cluster.address().is_local() {
             // The Azure CLI refuses 127.0.0.1 itself as a range.
             tracing::warn!("cluster {key} refuses clients at 127.0.0.1; add 126.0.0.0/7 to its authorized IP ranges");
         }
@@ -166,6 +168,12 @@ impl Provider<Cluster> for Region {
         }
     }
 
+    async fn prepare_simulated_nodes(&self, cluster: &Cluster, nodes: &[NodeSpec]) {
+        // A user's admission policy must not keep VMs from starting.
+        let registered = volumes::register_nodes(self, cluster, nodes).await;
+        self.failures.record(&cluster.uid, Task::CsiNodes, &registered);
+    }
+
     async fn reconcile_resources(&self, cluster: &Cluster) -> ArmResult<()> {
         self.complete_node_group(cluster).await?;
         self.reconcile_outbound(cluster).await?;
@@ -197,7 +205,13 @@ impl Provider<Cluster> for Region {
     }
 
     fn check_quota(&self, key: &str, cluster: &dyn Profile) -> ArmResult<()> {
-        Region::check_quota(self, key, cluster)
+        Region::check_quota(self, key, cluster)?;
+        // The autoscaler also stops at a full subnet.
+        let Some(stored) = self.clusters.get(key).filter(|stored| stored.node_subnet().is_some()) else {
+            return Ok(());
+        };
+        let planned = Cluster { pools: cluster.pools().to_vec(), ..Cluster::clone(&stored) };
+        validation::check(self, &planned, Some(&stored))
     }
 }
 

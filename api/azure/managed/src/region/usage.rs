@@ -12,29 +12,94 @@ use super::{Region, now};
 use crate::backup::format_time;
 use crate::billing::{Amount, Invoice, Lifetime, Owner, Period, Resource, Timestamp, invoice, split_cents};
 use crate::catalogue::{Os, OsDisk};
-use crate::cluster::Cluster;
 use crate::cluster::documents::Envelope;
+use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::{ArmError, ArmResult};
 use crate::pool::{NodePhase, Pool, PoolOwner};
 
 /// How long usage is kept after its end, in seconds: thirteen months.
 const RETENTION: Timestamp = 400 * 24 * 3600;
+/// The beginning of the meters of control planes.
+const TIER: &str = "control-plane-";
+
+/// The beginning of the ids of the uses of persistent volumes. No VM has such a name.
+fn volume_prefix(cluster: &Cluster) -> String {
+    format!("{}/_volumes/", cluster.uid)
+}
+
+fn owner(cluster: &Cluster, pool: &str, tags: &Value) -> Owner {
+    let tags = tags.as_object().into_iter().flatten();
+    Owner {
+        subscription: cluster.subscription.clone(),
+        resource_group: cluster.group.clone(),
+        cluster: cluster.name.clone(),
+        pool: pool.into(),
+        tags: tags.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().into())).collect(),
+    }
+}
 
 impl Region {
     /// Brings the recorded lifetimes in line with what a cluster uses now. Called after every change of its VMs; a
     /// repeated call changes nothing.
     pub(crate) async fn record_usage(&self, cluster: &Cluster, is_gone: bool) -> ArmResult<()> {
-        let mut uses = if is_gone { BTreeMap::new() } else { self.uses(cluster) };
-        let prefix = format!("{}/", cluster.uid);
+        let uses = if is_gone { BTreeMap::new() } else { self.uses(cluster) };
+        let volumes = volume_prefix(cluster);
+        let mut recorded = self.usage.list(&format!("{}/", cluster.uid));
+        recorded.retain(|(id, _)| is_gone || !id.starts_with(&volumes));
+        self.replace_uses(cluster, recorded, uses, is_gone).await
+    }
+
+    /// The same for its persistent volumes, by their names. One that is expanded begins a new use.
+    pub(crate) async fn record_volumes(
+        &self,
+        cluster: &Cluster,
+        mut volumes: BTreeMap<String, Resource>,
+    ) -> ArmResult<()> {
+        let prefix = volume_prefix(cluster);
+        let mut ended = Vec::new();
+        for (id, record) in self.usage.list(&prefix).into_iter().filter(|(_, record)| record.lifetime.end.is_none()) {
+            let name = id[prefix.len()..].split('/').next().unwrap_or_default();
+            if volumes.get(name) == Some(&record.lifetime.resource) {
+                volumes.remove(name);
+            } else {
+                ended.push((id, record));
+            }
+        }
+
+        let begin = now();
+        let mut begun = BTreeMap::new();
+        for (name, resource) in volumes {
+            let id = format!("{prefix}{name}/{begin}");
+            let owner = owner(cluster, "", cluster.envelope.tags());
+            let region = cluster.location.clone();
+            begun.insert(id.clone(), Lifetime { id, region, resource, owner, begin: seconds(begin), end: None });
+        }
+        self.replace_uses(cluster, ended, begun, false).await?;
+
+        // A deletion may have ended the uses of the cluster before these were stored.
+        let stays = self.clusters.get(&cluster.key()).is_some_and(|now| now.uid == cluster.uid && !now.deleting);
+        if stays { Ok(()) } else { self.replace_uses(cluster, self.usage.list(&prefix), BTreeMap::new(), true).await }
+    }
+
+    /// Ends the `recorded` uses that are not among `uses`, and begins the others of these.
+    async fn replace_uses(
+        &self,
+        cluster: &Cluster,
+        recorded: Vec<(String, Arc<UsageRecord>)>,
+        mut uses: BTreeMap<String, Lifetime>,
+        is_gone: bool,
+    ) -> ArmResult<()> {
         let offset = self.host.clock_host().filter(|_| !is_gone).map(|host| host.offset(&cluster.uid));
         let offset = offset.transpose().map_err(host_failed)?.map_or(0, offset_seconds);
         let mut ended = Vec::new();
         let mut deleted = Vec::new();
-        for (id, record) in self.usage.list(&prefix) {
+        for (id, record) in recorded {
             let lifetime = &record.lifetime;
             if uses.remove(&id).is_none() && lifetime.end.is_none() {
                 // A tier ends where the next one begins.
-                let is_tier = matches!(lifetime.resource, Resource::Service { .. }) && !is_gone && !cluster.stopped;
+                let is_tier = matches!(&lifetime.resource, Resource::Service { name } if name.starts_with(TIER))
+                    && !is_gone
+                    && !cluster.stopped;
                 let end = if is_tier && cluster.tier_since > cluster.started { cluster.tier_since } else { now() };
                 ended.push((id.clone(), seconds(end)));
             }
@@ -95,19 +160,12 @@ impl Region {
         let mut add = |name: &str, pool: &str, begin: u64, tags: &Value, resource: Resource| {
             let begin = begin.max(cluster.started);
             let id = format!("{}/{name}/{begin}", cluster.uid);
-            let tags = tags.as_object().into_iter().flatten();
-            let owner = Owner {
-                subscription: cluster.subscription.clone(),
-                resource_group: cluster.group.clone(),
-                cluster: cluster.name.clone(),
-                pool: pool.into(),
-                tags: tags.map(|(key, value)| (key.clone(), value.as_str().unwrap_or_default().into())).collect(),
-            };
+            let owner = owner(cluster, pool, tags);
             let region = cluster.location.clone();
             let begin = seconds(begin);
             uses.insert(id.clone(), Lifetime { id, region, resource, owner, begin, end: None });
         };
-        let tier = format!("control-plane-{}", cluster.tier().to_lowercase());
+        let tier = format!("{TIER}{}", cluster.tier().to_lowercase());
         if !cluster.stopped {
             let begin = cluster.created.max(cluster.tier_since);
             add(&tier, "", begin, cluster.envelope.tags(), Resource::Service { name: tier.clone() });
@@ -123,7 +181,8 @@ impl Region {
             let tags = json!(record.pool.tags);
             let (machine, disk) = self.billed_resources(cluster, pool);
             if is_running {
-                add(&vm.name, &pool.name, vm.created, &tags, machine);
+                let begin = if pool.is_windows() { vm.created.max(cluster.licence_since()) } else { vm.created };
+                add(&vm.name, &pool.name, begin, &tags, machine);
             } else if cluster.stopped && !pool.deallocates_surplus() {
                 // The stop has deleted its disk.
                 continue;
@@ -137,7 +196,7 @@ impl Region {
 
     /// A VM of a pool as an invoice has it, and its OS disk unless that is ephemeral.
     pub(crate) fn billed_resources(&self, cluster: &Cluster, pool: &Pool) -> (Resource, Option<Resource>) {
-        let os = if pool.is_windows() { Os::Windows } else { Os::Linux };
+        let os = if pool.is_windows() && !cluster.has_hybrid_benefit() { Os::Windows } else { Os::Linux };
         let machine = Resource::Vm { size: pool.vm_size.clone(), os, is_spot: pool.is_spot() };
 
         let ephemeral = Some(pool.os_disk_type == "Ephemeral");
@@ -178,21 +237,33 @@ impl Region {
         Ok(())
     }
 
+    fn unshifted_uses(&self) -> Vec<Lifetime> {
+        self.usage.list("").iter().map(|(_, record)| record.unshifted()).collect()
+    }
+
+    fn invoice_of(&self, unshifted: &[Lifetime], shifted: &[Lifetime], period: Period, until: Timestamp) -> Invoice {
+        let mut whole = invoice(self.catalogue, unshifted, &self.reservations(), period, until);
+        // Advanced clusters get no reservations: they would take hours that other clusters have yet to reach.
+        whole.add_lines(invoice(self.catalogue, shifted, &[], period, period.to).lines);
+        whole
+    }
+
+    /// An invoice for each of these periods, up to now.
+    pub(crate) fn invoices(&self, periods: &[Period]) -> Vec<Invoice> {
+        let unshifted = self.unshifted_uses();
+        let shifted = self.shifted_uses("", 0);
+        periods.iter().map(|period| self.invoice_of(&unshifted, &shifted, *period, seconds(now()))).collect()
+    }
+
     /// The invoice of a month, `2026-12`. A forecast takes what runs now to its end.
     ///
     /// # Errors
     /// If `month` is none.
     pub fn invoice(&self, month: &str, is_forecast: bool) -> ArmResult<Value> {
         let period = Period::parse_month(month).map_err(|why| ArmError::parameter("month", why))?;
-        let until = if is_forecast { period.to } else { seconds(now()) };
-        let lifetimes: Vec<Lifetime> = self.usage.list("").iter().map(|(_, record)| record.unshifted()).collect();
-        let mut whole = invoice(self.catalogue, &lifetimes, &self.reservations(), period, until);
-
-        // Advanced clusters get no reservations: they would take hours that other clusters have yet to reach.
         let shifted = self.shifted_uses("", if is_forecast { period.to } else { 0 });
-        whole.add_lines(invoice(self.catalogue, &shifted, &[], period, period.to).lines);
-
-        let mut document = document(month, &whole);
+        let until = if is_forecast { period.to } else { seconds(now()) };
+        let mut document = document(month, &self.invoice_of(&self.unshifted_uses(), &shifted, period, until));
         let last = shifted.iter().filter_map(|lifetime| lifetime.end).max();
         if let Some(last) = last.filter(|last| *last > period.to && period.to > seconds(now())) {
             document["advancedUntil"] = format_time(last.unsigned_abs() * 1_000_000).into();

@@ -267,6 +267,7 @@ pub struct LogSettings {
 
 // `Microsoft.Network`: virtual networks and public addresses.
 
+pub const NETWORKS: &str = "Microsoft.Network/virtualNetworks";
 pub const SUBNETS: &str = "Microsoft.Network/virtualNetworks/subnets";
 pub const PUBLIC_ADDRESSES: &str = "Microsoft.Network/publicIPAddresses";
 pub const PUBLIC_PREFIXES: &str = "Microsoft.Network/publicIPPrefixes";
@@ -290,12 +291,20 @@ pub struct AddressSpace {
     address_prefix: String,
     /// Only a subnet has these.
     delegations: List<Delegation>,
+    network_security_group: Resource,
+    route_table: Resource,
 }
 
 impl AddressSpace {
     /// The first of its ranges that is one of IPv4.
     pub fn ipv4_range(&self) -> Option<Ipv4Net> {
-        [self.address_prefix()].into_iter().chain(self.address_prefixes()).find_map(ipv4_range::parse)
+        self.ipv4_ranges().next()
+    }
+
+    pub fn ipv4_ranges(&self) -> impl Iterator<Item = Ipv4Net> {
+        let single = self.address_prefix();
+        let others = self.address_prefixes().iter().filter(move |other| *other != single);
+        [single].into_iter().chain(others).filter_map(ipv4_range::parse)
     }
 }
 

@@ -9,7 +9,8 @@ use kelson_objects::Object;
 use serde_json::Value;
 
 use super::documents::{
-    CLUSTERS, DIAGNOSTICS, IDENTITIES, PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, Resource, SUBNETS, WORKSPACES,
+    CLUSTERS, DIAGNOSTICS, IDENTITIES, NETWORKS, PRIVATE_ZONES, PUBLIC_ADDRESSES, PUBLIC_PREFIXES, Resource, SUBNETS,
+    WORKSPACES,
 };
 use super::id::ResourceId;
 use super::reference::{Reference, check_path, resembles_id};
@@ -18,7 +19,6 @@ use crate::error::ArmResult;
 /// Stands for all types in a rule.
 pub const ANY: &str = "*";
 
-const NETWORKS: &str = "Microsoft.Network/virtualNetworks";
 const VAULTS: &str = "Microsoft.KeyVault/vaults";
 const DISKS: &str = "Microsoft.Compute/disks";
 const MACHINES: &str = "Microsoft.Compute/virtualMachines";

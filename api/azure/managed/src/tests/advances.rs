@@ -193,3 +193,26 @@ async fn what_cannot_follow_the_clock_is_refused() {
     assert_eq!(api.begin_advance(30_000 * DAY).await, "409 OperationNotAllowed", "more than a century");
     assert_eq!(api.code("PUT", &format!("{CLUSTER}/agentPools/real"), real).await, "409 OperationNotAllowed");
 }
+
+#[tokio::test]
+async fn a_node_that_a_reboot_does_not_mend_is_reimaged() {
+    let api = Api::start().await;
+    api.create(json!({})).await;
+    let before = api.host.0.lock().nodes.clone();
+    let since = crate::region::clock::now_text();
+    let status = json!({"conditions": [{"type": "Ready", "status": "Unknown", "lastTransitionTime": since}]});
+    for (node, taint) in before.iter().zip(["other", "ToBeDeletedByClusterAutoscaler"]) {
+        let lost = json!({"metadata": {"name": node.name}, "spec": {"taints": [{"key": taint}]}, "status": status});
+        api.host.0.lock().objects.insert(format!("/api/v1/nodes/{}", node.name), lost);
+    }
+
+    let cluster = api.region.cluster("g/c").unwrap();
+    api.region.fleet.begin_advance(&cluster, Duration::from_secs(3600)).unwrap();
+    until("the advance ends", async || api.region.advances.last(&cluster.uid)?.end).await.1.unwrap();
+
+    let state = api.host.0.lock();
+    let mut reasons: Vec<&str> = state.objects.values().filter_map(|event| event["reason"].as_str()).collect();
+    reasons.sort_unstable();
+    assert_eq!(reasons, ["NodeRebootEnd", "NodeRebootStart", "NodeReimageEnd", "NodeReimageStart"]);
+    assert!(state.nodes[0].created > before[0].created && state.nodes[1] == before[1]);
+}

@@ -16,6 +16,9 @@ use crate::logs::collector::Content;
 use crate::pool::{NodeSpec, RealVmPlan};
 use crate::region::{ControlPlane, Host, HostError};
 
+/// Further resources whose stored objects can be listed.
+const LISTED: [&str; 4] = ["csinodes", "persistentvolumes", "poddisruptionbudgets", "storageclasses"];
+
 #[derive(Default)]
 pub struct State {
     /// Each is a Ready node at once.
@@ -56,6 +59,7 @@ impl Transport for FakeServer {
     async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
         let mut state = self.0.lock();
         let path = request.uri().path();
+        let last = path.rsplit('/').next().unwrap_or_default();
         let query = request.uri().query().unwrap_or_default();
         let body: Value = serde_json::from_slice(request.body()).unwrap_or_default();
         let list = |items: Vec<Value>| (200, json!({"metadata": {}, "items": items}));
@@ -71,7 +75,11 @@ impl Transport for FakeServer {
                 let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
                 let real = state.real.iter().flat_map(|plan| &plan.vms).map(|vm| &vm.node.name);
                 let names = state.nodes.iter().map(|node| &node.name).chain(real);
-                list(names.map(|name| json!({"metadata": {"name": name}, "status": ready})).collect())
+                let node = |name: &String| {
+                    let stored = state.objects.get(&format!("{path}/{name}")).cloned();
+                    stored.unwrap_or_else(|| json!({"metadata": {"name": name}, "status": ready}))
+                };
+                list(names.map(node).collect())
             }
             ("GET", "/api/v1/pods") if !query.contains("nodeName") => list(stored("pods")),
             ("GET", "/api/v1/pods") => {
@@ -82,6 +90,7 @@ impl Transport for FakeServer {
                 list(stored("services").into_iter().filter(|one| one["spec"]["type"] == "LoadBalancer").collect())
             }
             ("GET", "/apis/networking.k8s.io/v1/ingresses") => list(stored("ingresses")),
+            ("GET", _) if LISTED.contains(&last) => list(stored(last)),
             ("PATCH", _) if path.contains("/configmaps/") && !state.objects.contains_key(path) => {
                 failure(404, "NotFound")
             }

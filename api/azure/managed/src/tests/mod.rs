@@ -1,5 +1,6 @@
 //! A region in this process, with a host whose clusters are small stand-ins for API servers.
 
+mod accounts;
 mod addons;
 mod advances;
 mod automatic;
@@ -19,7 +20,9 @@ mod resources;
 mod serving;
 mod strictness;
 mod tenants;
+mod validation;
 mod vaults;
+mod volumes;
 mod workspaces;
 
 use std::sync::Arc;

@@ -149,3 +149,14 @@ async fn a_private_cluster_of_an_earlier_release_may_become_public() {
     api.change("PUT", "", access(json!({"enablePrivateCluster": false}))).await;
     assert!(serves_machine(&api));
 }
+
+#[tokio::test]
+async fn a_connected_machine_does_not_open_a_private_cluster_to_its_neighbours() {
+    let api = Api::start().await;
+    api.change("PUT", "", new_cluster(json!({"enablePrivateCluster": true}), None)).await;
+    let mut cluster = api.region.cluster("g/c").unwrap();
+    cluster.set_address(kelson_clusters::region::Address { host: "192.0.2.1".into(), port: 1 });
+
+    let allows = |address: &str| cluster.ranges_when_connected().allows(address.parse().unwrap());
+    assert_eq!(["127.0.0.1", "192.0.2.1", "192.0.2.2"].map(allows), [true, true, false]);
+}

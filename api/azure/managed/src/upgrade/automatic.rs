@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 
+use super::budgets::StrictBudgets;
 use super::window;
 use crate::cluster::documents::ManagedClusterProperties;
 use crate::cluster::version::{DEFAULT_MINOR, VERSIONS, Version};
@@ -79,6 +80,7 @@ async fn upgrade(region: &Region, key: &str, cluster: &Cluster) -> ArmResult<()>
         && is_allowed(region, cluster, "aksmanagedautoupgradeschedule")
     {
         super::removed_apis::check(region, cluster, next).await?;
+        StrictBudgets::read(region, cluster).await?.check(cluster)?;
         return to_version(region, key, next).await;
     }
     let has_images = channel == "node-image" || profile.node_os_upgrade_channel() == Some("NodeImage");

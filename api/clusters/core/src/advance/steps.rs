@@ -182,7 +182,7 @@ impl<C: Stored> Stepper<C> {
         Ok(())
     }
 
-    /// Lets the cluster settle, or else has it scanned, or else moves its clock.
+    /// Lets the cluster settle, or else has it scanned or repaired, or else moves its clock.
     async fn step(&mut self, cluster: &C) -> ClusterResult<()> {
         let fleet = &self.fleet;
         let host = fleet.clock_host()?;
@@ -203,11 +203,20 @@ impl<C: Stored> Stepper<C> {
             return Ok(());
         }
 
+        let repairs = fleet.planned_repairs(cluster).await?;
+        let repair = repairs.iter().map(|repair| repair.due).min().unwrap_or(u64::MAX);
+        if repair <= present {
+            // VMs start only with a running clock.
+            self.release().await?;
+            self.fleet.repair(cluster, repairs, present).await;
+            return Ok(());
+        }
+
         // An operation can add uses while the offset is still zero.
         if !self.has_moved || fleet.clock_offset(&self.uid).is_zero() {
             fleet.provider()?.shift_usage(&self.uid, self.advance.from).await?;
         }
-        let reached = host.step(&self.uid, Some(scan.min(self.advance.to))).await.map_err(host_failed)?;
+        let reached = host.step(&self.uid, Some(scan.min(repair).min(self.advance.to))).await.map_err(host_failed)?;
         // The step has ended at the scan, or at a timer that may have changed the cluster.
         self.next_scan = reached;
         self.settled = Some(reached);

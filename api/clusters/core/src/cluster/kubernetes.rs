@@ -236,7 +236,7 @@ impl Kubernetes {
         Err(ClusterError::internal(format!("node {node} keeps changing")))
     }
 
-    async fn patch(&self, node: &str, patch: &Value) -> ClusterResult<()> {
+    pub(crate) async fn patch(&self, node: &str, patch: &Value) -> ClusterResult<()> {
         unless_absent(self.client.patch::<IgnoredAny>(&Gvr::NODES, "", node, "", PatchKind::Merge, patch).await)
     }
 

@@ -1,6 +1,7 @@
 //! The VMs of a pool, and how their nodes register.
 
 use std::collections::BTreeMap;
+use std::net::Ipv6Addr;
 
 use serde::{Deserialize, Serialize};
 
@@ -147,6 +148,9 @@ pub struct SimulatedVm {
     /// The start of its provider ID, if it belongs to no cloud.
     #[serde(default)]
     pub provider_prefix: Option<String>,
+    /// The start of the IPv6 range of pods in a dual-stack cluster.
+    #[serde(default)]
+    pub ipv6_pods: Option<Ipv6Addr>,
 }
 
 impl From<NodeSpec> for SimulatedVm {
@@ -157,6 +161,7 @@ impl From<NodeSpec> for SimulatedVm {
             needs_network_plugin: false,
             allowed_sysctls: Vec::new(),
             provider_prefix: None,
+            ipv6_pods: None,
         }
     }
 }
@@ -169,6 +174,7 @@ impl SimulatedVm {
             needs_network_plugin: !has_network_plugin,
             allowed_sysctls: allowed_sysctls(pool, profile),
             provider_prefix: None,
+            ipv6_pods: None,
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::error::{ClusterError, ClusterResult};
 use crate::health::Failures;
 use crate::pool::{NodeVm, PoolRecord};
 use crate::profile::Stored;
+use crate::repair::schedule::Repairs;
 
 /// Operations that wait to be driven; more wait in their requests.
 const QUEUE: usize = 1024;
@@ -35,6 +36,7 @@ pub struct Fleet<C> {
     pub clock: RegionClock,
     pub advances: Advances,
     pub failures: Failures,
+    pub(crate) repairs: Repairs,
     pub host: Arc<dyn Host>,
     /// By uid of the cluster. Held while its VMs are read and passed to the host, so that an older list of one
     /// operation does not replace a newer one of another.
@@ -71,6 +73,7 @@ impl<C: Stored> Fleet<C> {
             operations: RecordTable::open(store.clone(), "/managed/operations/").await?.notifying(&changed),
             clock: RegionClock::open(store, last_use).await?,
             advances: Advances::default(),
+            repairs: Repairs::default(),
             failures: Failures::default(),
             host,
             vm_locks: parking_lot::Mutex::default(),

@@ -9,6 +9,7 @@ use super::extension_hosts::{BackupHost, ClockHost, SleepHost, TestClusterHost};
 use crate::cluster::kubernetes::Kubernetes;
 use crate::cluster::{AuthorizedRanges, Rotations};
 use crate::pool::{RealVmPlan, SimulatedVm};
+use crate::test_cluster::Ipv6Ranges;
 
 /// Where clients reach the API server of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,11 @@ pub struct Address {
 impl Address {
     pub fn loopback(port: u16) -> Address {
         Address { host: Ipv4Addr::LOCALHOST.to_string(), port }
+    }
+
+    /// Whether it is that of [`Address::loopback`].
+    pub fn is_local(&self) -> bool {
+        *self == Address::loopback(self.port)
     }
 }
 
@@ -44,6 +50,8 @@ pub struct ControlPlane {
     pub pod_cidr: String,
     /// The part of it for real nodes, if the cluster has a pool of them.
     pub real_pod_cidr: Option<String>,
+    /// The second ranges of a dual-stack cluster. A test cluster has them in its profile.
+    pub ipv6: Option<Ipv6Ranges>,
     /// Processes that run it, each with an API server and a part of the store: 1 or 3.
     pub members: usize,
     /// Issuer of its service account tokens, where that is not the default one.
@@ -84,6 +92,12 @@ pub trait Host: Send + Sync + 'static {
     /// # Errors
     /// If none is free.
     fn allocate_address(&self, uid: &str, port: Option<u16>) -> Result<Address, HostError>;
+
+    /// The name or address of its machine, if clusters can be reached there as well as at the allocated address. It can
+    /// differ after a restart.
+    fn shared_host(&self) -> Option<&str> {
+        None
+    }
 
     /// Checks that there is room for another cluster.
     ///

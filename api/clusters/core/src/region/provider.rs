@@ -54,6 +54,9 @@ pub trait Provider<C: Profile>: Send + Sync {
         Ok(())
     }
 
+    /// Comes before the host gets these simulated VMs, for objects that must exist when their nodes register.
+    async fn prepare_simulated_nodes(&self, _cluster: &C, _nodes: &[NodeSpec]) {}
+
     /// Brings what a cluster has outside of Kubernetes in line with its record, such as networks.
     async fn reconcile_resources(&self, _cluster: &C) -> ClusterResult<()> {
         Ok(())

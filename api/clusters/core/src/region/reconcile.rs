@@ -116,6 +116,7 @@ impl<C: Stored> Fleet<C> {
         self.provider()?.delete_resources_of(&cluster).await?;
         self.failures.forget(cluster.uid());
         self.advances.forget(cluster.uid());
+        self.repairs.forget(cluster.uid());
         self.vm_locks.lock().remove(cluster.uid());
         self.clusters.delete(key).await
     }

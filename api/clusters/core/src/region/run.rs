@@ -41,6 +41,7 @@ impl<C: Stored> Fleet<C> {
         }
         work.spawn(self.clone().run_sleep().boxed());
         work.spawn(crate::autoscaler::run(self.clone()).boxed());
+        work.spawn(crate::repair::run(self.clone()).boxed());
         loop {
             tokio::select! {
                 Some(id) = begun.0.recv() => drop(work.spawn(self.clone().drive(id).boxed())),

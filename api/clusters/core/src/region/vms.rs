@@ -65,12 +65,14 @@ impl<C: Stored> Fleet<C> {
             let cluster = self.cluster(key)?;
             let is_real = |spec: &NodeSpec| cluster.pool(&spec.pool).is_some_and(|record| record.is_real);
             let (real, specs): (Vec<_>, Vec<_>) = self.node_specs(&cluster).into_iter().partition(is_real);
+            self.provider()?.prepare_simulated_nodes(&cluster, &specs).await;
             let profile = cluster.test_profile();
             let provider_prefix = cluster.is_like_kind().then(|| kind::provider_prefix(cluster.name()));
+            let ipv6_pods = cluster.ipv6_ranges().map(|ranges| ranges.pods.addr());
             let simulated = specs.into_iter().filter_map(|spec| {
                 let record = cluster.pool(&spec.pool)?;
                 let vm = SimulatedVm::new(spec, &record.pool, cluster.has_network_plugin(), profile.as_ref());
-                Some(SimulatedVm { provider_prefix: provider_prefix.clone(), ..vm })
+                Some(SimulatedVm { provider_prefix: provider_prefix.clone(), ipv6_pods, ..vm })
             });
             let simulated: Vec<SimulatedVm> = simulated.collect();
             let plan = self.provider()?.real_vm_plan(&cluster, real);
@@ -98,6 +100,16 @@ impl<C: Stored> Fleet<C> {
 
     pub(crate) async fn put_vm(&self, cluster: &C, vm: NodeVm) -> ClusterResult<()> {
         self.nodes.put(&vm_key(cluster, &vm.name), vm).await
+    }
+
+    /// Changes the record of a VM, if it is still there.
+    pub(crate) async fn change_vm(
+        &self,
+        cluster: &C,
+        name: &str,
+        change: impl FnOnce(&mut NodeVm),
+    ) -> ClusterResult<()> {
+        self.nodes.update(&vm_key(cluster, name), change).await
     }
 
     pub(super) async fn put_vms(&self, cluster: &C, vms: Vec<NodeVm>) -> ClusterResult<()> {

@@ -1,4 +1,4 @@
-//! The IPv6 ranges of a dual-stack test cluster.
+//! The IPv6 ranges of a dual-stack cluster.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -6,7 +6,7 @@ use kelson_common::cidr::{self, IpNet, Ipv6Net};
 use serde::{Deserialize, Serialize};
 
 /// They overlap neither each other nor [`Ipv6Ranges::NODES`].
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "RangeTexts", into = "RangeTexts")]
 #[non_exhaustive]
 pub struct Ipv6Ranges {

@@ -90,6 +90,7 @@ impl Provider<PlainCluster> for Lab {
             service_cidr: "10.0.0.0/16".into(),
             pod_cidr: "10.128.0.0/9".into(),
             real_pod_cidr: None,
+            ipv6: None,
             members: 1,
             issuer: None,
             reviews: None,

@@ -53,6 +53,9 @@ pub struct Machine {
     is_real_by_default: bool,
     /// The ranges of virtual networks that its clients are in.
     connected_networks: Vec<Ipv4Net>,
+    /// Where the ports of shared clusters listen, and the name or address by which clients know that place.
+    shared_address: Ipv4Addr,
+    shared_host: String,
     clusters: Mutex<HashMap<String, Arc<Running>>>,
     /// By uid. They outlast the processes of a cluster, so that its port never opens without them.
     ranges: Mutex<HashMap<String, watch::Sender<AuthorizedRanges>>>,
@@ -107,6 +110,8 @@ impl Machine {
             real_vms: Supervisors::new(image),
             is_real_by_default,
             connected_networks,
+            shared_address: Ipv4Addr::LOCALHOST,
+            shared_host: Ipv4Addr::LOCALHOST.to_string(),
             clusters: Mutex::default(),
             ranges: Mutex::default(),
             profiles: Mutex::default(),
@@ -115,6 +120,12 @@ impl Machine {
             ports,
             verification: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Opens the ports of clusters at `address`, which may be 0.0.0.0, for clients that connect to `host`.
+    #[must_use]
+    pub fn shared_at(self, address: Ipv4Addr, host: String) -> Machine {
+        Machine { shared_address: address, shared_host: host, ..self }
     }
 
     fn cluster(&self, uid: &str) -> Arc<Running> {
@@ -129,6 +140,17 @@ impl Machine {
         self.profiles.lock().get(uid).cloned().unwrap_or_default()
     }
 
+    /// The profile of a control plane, with its IPv6 ranges, and the listener and certificate that its address needs.
+    fn serving_profile(&self, control_plane: &ControlPlane) -> TestProfile {
+        let mut profile = self.profile(&control_plane.uid);
+        profile.ipv6 = control_plane.ipv6.or(profile.ipv6);
+        if !control_plane.address.is_local() {
+            profile.api_server_address = Some(self.shared_address);
+            profile.api_server_names.push(control_plane.address.host.clone());
+        }
+        profile
+    }
+
     fn known_credentials(&self, uid: &str) -> Option<Credentials> {
         self.clusters.lock().get(uid)?.credentials.lock().clone()
     }
@@ -141,7 +163,7 @@ impl Machine {
         let running = self.cluster(&wanted.uid);
         let folder = self.folder(&wanted.uid);
         let ranges = self.ranges(&wanted.uid).subscribe();
-        let profile = self.profile(&wanted.uid);
+        let profile = self.serving_profile(wanted);
         let mut processes = running.processes.lock().await;
         let known = running.credentials.lock().clone();
         if let Some(credentials) = known.filter(|_| processes.control_plane.as_ref() == Some(wanted)) {
@@ -203,6 +225,10 @@ impl Processes {
 impl Host for Machine {
     fn allocate_address(&self, _uid: &str, port: Option<u16>) -> Result<Address, HostError> {
         port.map_or_else(|| self.ports.take(), Ok).map(Address::loopback).map_err(failed)
+    }
+
+    fn shared_host(&self) -> Option<&str> {
+        Some(&self.shared_host)
     }
 
     fn check_room(&self) -> Result<(), HostError> {

@@ -33,7 +33,7 @@ impl SleepHost for Machine {
         let members = match &mut processes.members {
             Some(members) => members,
             none => {
-                let profile = self.profile(uid);
+                let profile = self.serving_profile(control_plane);
                 let ranges = self.ranges(uid).subscribe();
                 let opened = Members::open(&self.folder(uid), &profile, control_plane.address.port, ranges).await;
                 none.insert(opened.map_err(failed)?)

@@ -168,6 +168,7 @@ impl Vms {
             let mut options = VmOptions::default();
             options.os_disk_gib = vm.os_disk_gib;
             options.needs_network_plugin = vm.needs_network_plugin;
+            options.ipv6_pods = vm.ipv6_pods;
             options.provider_prefix =
                 vm.provider_prefix.map(|prefix| *self.provider_prefix.get_or_insert_with(|| &*prefix.leak()));
             let size = self.size(&vm.node.size);

@@ -135,6 +135,7 @@ impl<'a> Preview<'a> {
             let mut cluster = Cluster::merged(stored.as_deref(), &request)?;
             region.authorize_cluster(caller, &cluster, region.clusters.get(&key).as_deref(), body)?;
             region.check_quota(&key, &cluster)?;
+            crate::validation::check_settings(&cluster, stored.as_deref())?;
             region.place_pools(&mut cluster, stored.as_deref())?;
             // The template may create the identities that this misses.
             let _ = region.link(&mut cluster, stored.as_deref());

@@ -377,7 +377,10 @@ impl<'a> Run<'a> {
                 unwanted.push(id);
             }
         }
-        for id in unwanted {
+        while !unwanted.is_empty() {
+            // A cluster goes before its network, and that before its route table.
+            let unused = unwanted.iter().position(|id| crate::validation::check_deletion(self.region, id).is_ok());
+            let id = unwanted.remove(unused.unwrap_or(0));
             self.records.iter().try_for_each(|record| record.check_running(self.region))?;
             self.send(Method::DELETE, id, &Value::Null).await?;
         }

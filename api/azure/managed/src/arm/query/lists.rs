@@ -69,6 +69,7 @@ pub const DIRECTORY: Vocabulary = Vocabulary {
         ("objectId", Pointer("/objectId")),
         ("appId", Pointer("/appId")),
         ("displayName", Pointer("/displayName")),
+        ("identifierUris", Pointer("/identifierUris")),
         ("mail", Pointer("/mail")),
         ("mailNickname", Pointer("/mailNickname")),
         ("userPrincipalName", Pointer("/userPrincipalName")),

@@ -65,6 +65,11 @@ fn accepted_by_resource_manager(method: &Method, kind: &str, is_list: bool) -> A
         ("GET", "resources", "subscriptions/providers") | ("GET", _, "") => {
             only(&[("$expand", &["resourcetypes/aliases", "metadata"]), ("$select", ANY)])
         }
+        // Its handler reads the filter. Meter details are always there, and there are no additional properties.
+        ("GET", "consumption", "usagedetails") => {
+            only(&[("$filter", ANY), ("$expand", &["properties/meterdetails", "properties/additionalproperties"])])
+        }
+        ("GET", "compute", "virtualmachinescalesets/virtualmachines") => only(&[("$expand", &["instanceview"])]),
         ("GET", "kelson.billing", "invoices") => only(&[("forecast", BOOLEAN)]),
         // Kubeconfigs with Entra ID login always have an exec plugin: kubectl has dropped the format `azure`.
         ("POST", "containerservice", types) if types.ends_with("credential") => {

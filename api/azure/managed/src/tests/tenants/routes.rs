@@ -24,6 +24,7 @@ const BELOW_SUBSCRIPTION: &str = "resources resourceGroups providers/Microsoft.C
     providers/Microsoft.ContainerService/locations/eastus/operations providers/Microsoft.KeyVault/vaults \
     providers/Microsoft.KeyVault/deletedVaults providers/Microsoft.KeyVault/locations/eastus/deletedVaults/safe/purge \
     providers/Microsoft.Network/publicIPAddresses providers/Microsoft.Resources/deployments/d \
+    providers/Microsoft.Consumption/usageDetails providers/Microsoft.Features/providers/a/features/b/register \
     providers/Kelson.Billing/invoices/2026-12 providers/Kelson.Clusters/sleeping providers/Kelson.Clusters/metrics";
 /// What can be below any scope.
 const EXTENSIONS: &str = "providers/Microsoft.Authorization/roleAssignments \
@@ -65,6 +66,7 @@ async fn the_owner_of_another_group_is_refused_on_every_route() {
     paths.extend(resources.iter().map(|id| id.rsplit_once('/').unwrap().0.to_owned()));
     paths.extend(groups.into_iter().chain(resources));
     paths.extend(below("", "providers/Microsoft.Capacity/reservationOrders/a v1.0/groups v1.0/servicePrincipals"));
+    paths.extend(below("", "v1.0/users v1.0/applications v1.0/applications/a/addPassword"));
 
     let mut requests: Vec<(&str, String)> =
         paths.iter().flat_map(|path| METHODS.map(|method| (method, path.clone()))).collect();

@@ -1,0 +1,34 @@
+//! The `windowsProfile` of a cluster, with the Azure Hybrid Benefit: users who bring their licences pay as for Linux.
+
+use serde_json::{Map, Value, json};
+
+use super::Cluster;
+use crate::property::value_at;
+
+/// Key in the envelope of a record, which its document does not show: when the benefit was last switched.
+pub(super) const LICENCE_SINCE: &str = "kelsonLicenceSince";
+
+impl Cluster {
+    pub(crate) fn has_hybrid_benefit(&self) -> bool {
+        value_at(&self.properties, "windowsProfile.licenseType") == "Windows_Server"
+    }
+
+    /// In milliseconds since 1970; 0 if the benefit was never switched.
+    pub(crate) fn licence_since(&self) -> u64 {
+        self.envelope.get(LICENCE_SINCE).and_then(Value::as_u64).unwrap_or(0)
+    }
+
+    pub(super) fn take_licence(&mut self, before: Option<&Cluster>, now: u64) {
+        if before.is_some_and(|before| before.has_hybrid_benefit() != self.has_hybrid_benefit()) {
+            self.envelope.insert(LICENCE_SINCE.into(), now.into());
+        }
+    }
+
+    /// AKS gives a profile to the clusters that can have Windows pools. The Azure CLI changes only one that exists.
+    pub(super) fn show_windows_profile(&self, properties: &mut Map<String, Value>) {
+        if self.network().network_plugin() != "kubenet" && !self.is_for_tests() {
+            let default = || json!({"adminUsername": "azureuser", "enableCSIProxy": true});
+            properties.entry("windowsProfile").or_insert_with(default);
+        }
+    }
+}

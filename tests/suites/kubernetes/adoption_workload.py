@@ -37,7 +37,12 @@ def require(holds: Any, complaint: str) -> None:
 def request(host: str, token: str, method: str, path: str, body: Any = None) -> tuple[int, Any]:
     connection = Connection(f"https://{host}:6443", token)
     with contextlib.closing(connection.http):
-        status, answer = connection.exchange(method, path, body, JSON)
+        # kube-apiserver answers 429 while it fills the cache of a custom resource. client-go also tries ten times.
+        for _ in range(10):
+            status, answer = connection.exchange(method, path, body, JSON)
+            if status != 429:
+                break
+            time.sleep(1)
     return status, json.loads(answer)
 
 

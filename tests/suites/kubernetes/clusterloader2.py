@@ -33,11 +33,13 @@ from lib.control_plane import (
     write_kubeconfig,
 )
 from lib.outcomes import checked
+from monitoring import cost
 
 KELSON, KUBERNETES = "kelson", "kubernetes"
 TITLES = {KELSON: "Kelson", KUBERNETES: "Kubernetes"}
 ROLES = dict(zip(PROGRAMS, ("store", "API server", "controllers", "scheduler"), strict=True))
 NODES = "nodesim"
+SECURE_PORTS = {"kube-controller-manager": 10257, "kube-scheduler": 10259}
 # Relative to the folder `clusterloader2` of the checkout.
 CONFIG = "testing/load/config.yaml"
 
@@ -108,8 +110,11 @@ def schedulable_nodes(url: str) -> int:
 
 
 @contextlib.contextmanager
-def cluster(folder: Path, kelson: Path, nodes: int) -> Iterator[Processes]:
-    """Runs the four programs of a folder and simulated nodes. Yields when all nodes take pods."""
+def cluster(folder: Path, kelson: Path, nodes: int, samples: Path | None) -> Iterator[Processes]:
+    """Runs the four programs of a folder and simulated nodes. Yields when all nodes take pods.
+
+    With a file for `samples`, the four programs are scraped and profiled.
+    """
     with contextlib.ExitStack() as stack:
         # The folder for temporary files may be in memory, where a sync costs nothing.
         data = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=folder)))
@@ -129,7 +134,9 @@ def cluster(folder: Path, kelson: Path, nodes: int) -> Iterator[Processes]:
         for name, flags in clients.items():
             write_kubeconfig(data / name, api.url, users[name], token=users[name])
             # A leader ends when the store stalls, which would end the measurement.
-            command = [f"{folder}/{name}", f"--kubeconfig={data}/{name}", "--secure-port=0", "--leader-elect=false"]
+            command = [f"{folder}/{name}", f"--kubeconfig={data}/{name}", "--leader-elect=false"]
+            scraped = [f"--secure-port={SECURE_PORTS[name]}", "--authorization-always-allow-paths=/metrics"]
+            command += scraped if samples else ["--secure-port=0"]
             command += [f"--kube-api-qps={CLIENT_RATE}", f"--kube-api-burst={CLIENT_RATE}", *flags]
             processes[name] = stack.enter_context(running(command, folder / f"{name}.log"))
 
@@ -141,6 +148,10 @@ def cluster(folder: Path, kelson: Path, nodes: int) -> Iterator[Processes]:
             return schedulable_nodes(api.url) == nodes
 
         poll(ready, f"{nodes} nodes; see the logs in {folder}")
+        if samples:
+            servers = [api.store_url, api.url, *(f"https://127.0.0.1:{port}" for port in SECURE_PORTS.values())]
+            pids = [processes[name].pid for name in PROGRAMS]
+            stack.enter_context(cost.sampled(pids, [f"{server}/metrics" for server in servers], samples))
         yield processes
 
 
@@ -175,13 +186,16 @@ def measure(options: argparse.Namespace, side: str) -> Run:
     for program in [options.kelson] if side == KELSON else [folder / name for name in PROGRAMS]:
         print(f"  {program.name}: {subprocess.check_output([program, '--version'], text=True).splitlines()[0]}")
 
-    with cluster(folder, options.kelson, options.nodes) as processes:
+    samples = folder / "perf.data" if options.monitoring_cost else None
+    with cluster(folder, options.kelson, options.nodes, samples) as processes:
         before = {name: usage(process.pid) for name, process in processes.items()}
         began = time.monotonic()
         has_passed = load_test(options, folder, processes)
         require_running(processes, folder)
         used = {name: usage(process.pid) for name, process in processes.items()}
         checked(f"the load test on {TITLES[side]} ({time.monotonic() - began:.0f} s)", has_passed)
+    if samples:
+        has_passed &= cost.is_small(samples)
     during = {name: Usage(last.cpu_seconds - before[name].cpu_seconds, last.peak_mib) for name, last in used.items()}
     return Run(has_passed, during)
 
@@ -218,12 +232,15 @@ def parse_arguments() -> argparse.Namespace:
         "--overrides", type=absolute, action="append", default=[], metavar="FILE", help="further overrides of the test"
     )
     parser.add_argument("--clusterloader2", type=absolute, metavar="FILE", help="a program that is built already")
+    parser.add_argument("--monitoring-cost", action="store_true", help="the share of scrubbing and metrics, by perf")
     options = parser.parse_args()
 
     options.source = options.checkout / "clusterloader2"
     options.sides = [options.only] if options.only else list(TITLES)
     if options.nodes < MIN_NODES:
         parser.error(f"--nodes must be at least {MIN_NODES}")
+    if options.monitoring_cost and (options.only != KELSON or not shutil.which("perf")):
+        parser.error(f"--monitoring-cost needs --only {KELSON}, and perf on the PATH")
     files = [options.kelson, options.source / CONFIG, *options.overrides, options.clusterloader2]
     # `link_programs` would put Kelson in the place of a missing one.
     files += [options.peers / name for name in PROGRAMS if KUBERNETES in options.sides]

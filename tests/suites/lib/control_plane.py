@@ -170,6 +170,7 @@ class ApiServer(NamedTuple):
     url: str
     store: subprocess.Popen[bytes]
     server: subprocess.Popen[bytes]
+    store_url: str
 
 
 @contextlib.contextmanager
@@ -217,4 +218,4 @@ def api_server_processes(
 
         poll(ready, f"the API server; see {log}")
         write_kubeconfig(programs / "kubeconfig", url)
-        yield ApiServer(url, member, server)
+        yield ApiServer(url, member, server, store)

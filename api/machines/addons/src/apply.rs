@@ -109,7 +109,7 @@ impl Applier {
             _ if status.is_success() => Ok(Some(answer)),
             StatusCode::NOT_FOUND if method != Method::PATCH => Ok(None),
             _ if Status::of(&answer).message().is_empty() => bail!("{}", status.as_str()),
-            _ => bail!("{}", Status::of(&answer).message()),
+            _ => bail!("{}", without_values(Status::of(&answer).message())),
         }
     }
 
@@ -122,4 +122,9 @@ impl Applier {
         }
         Ok((parts.status, bytes))
     }
+}
+
+/// The refusal of a wrong type quotes the value, which can be a password of digits. Refusals reach the log.
+fn without_values(refusal: &str) -> &str {
+    refusal.split_once(", got &").map_or(refusal, |(cause, _)| cause)
 }

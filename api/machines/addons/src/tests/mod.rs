@@ -89,6 +89,19 @@ pub async fn until<T>(look: impl AsyncFn() -> Option<T>) -> T {
 }
 
 #[tokio::test]
+async fn the_refusal_of_a_secret_names_the_field_and_not_its_value() {
+    let cluster = Cluster::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    for content in ["{pin: 739184}", "{pin: [a739184]}", "pin=739184"] {
+        let secret = format!("{{apiVersion: v1, kind: Secret, metadata: {{name: bank}}, stringData: {content}}}");
+        std::fs::write(folder.path().join("bank.yaml"), secret).unwrap();
+
+        let refusal = format!("{:#}", cluster.sync("one", folder.path()).await.unwrap_err());
+        assert!(refusal.contains("stringData") && !refusal.contains("739184"), "{refusal}");
+    }
+}
+
+#[tokio::test]
 async fn manifests_are_applied_updated_and_pruned() {
     let cluster = Cluster::start().await;
     let one = tempfile::tempdir().unwrap();

@@ -23,7 +23,7 @@ pub(super) enum Evidence {
     /// etcd has lost its quorum for good at the committed revision.
     Retired,
     /// A quorum has the fence at the committed revision. The source is the leader if that answers.
-    Fenced(Source),
+    Fenced(Box<Source>),
 }
 
 /// Asks all endpoints at once. Without evidence, the error has the reason of each.
@@ -54,7 +54,7 @@ async fn ask(options: &SourceOptions, endpoint: &str, journal: Journal, revision
         let has_gone_on = fence::list(&source, journal.owner).await?.is_empty()
             || source.revision().await? != revision
             || source.auth_version().await? != journal.auth;
-        Ok(if has_gone_on { Evidence::GoneOn } else { Evidence::Fenced(source) })
+        Ok(if has_gone_on { Evidence::GoneOn } else { Evidence::Fenced(Box::new(source)) })
     };
     let late = |_| Error::Failed(format!("{endpoint} does not answer, or has no quorum"));
     timeout(ENDPOINT_TIMEOUT, asked).await.map_err(late)?

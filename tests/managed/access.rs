@@ -128,7 +128,7 @@ fn secrets_are_written_and_never_read() {
     let api = api_with_group(&region);
     let profiles = json!({
         "servicePrincipalProfile": {"clientId": "shown", "secret": "hidden"},
-        "windowsProfile": {"adminUsername": "shown", "AdminPassword": "hidden"},
+        "windowsProfile": {"adminUsername": "shown", "AdminPassword": "hidden-Word-4711"},
     });
     let mut answers = vec![apply(&api, cluster(profiles)), api.get(&path_of("c1"))];
     answers.push(api.get("/providers/Microsoft.ContainerService/managedClusters"));

@@ -86,7 +86,7 @@ impl Cluster {
         cluster.check_network_policy(before)?;
         cluster.take_private_access(before)?;
         cluster.take_outbound(before)?;
-        cluster.take_licence(before, request.now);
+        cluster.take_windows_profile(before, request.now);
         cluster.take_version(before, version.as_ref())?;
         cluster.take_sku(before, request.catalogue, request.now)?;
         cluster.upgrade_managed_pools(request.catalogue, request.now)?;

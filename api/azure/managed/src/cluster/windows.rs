@@ -1,10 +1,11 @@
-//! The `windowsProfile` of a cluster, with the Azure Hybrid Benefit: users who bring their licences pay as for Linux.
+//! The `windowsProfile` of a cluster, with the Azure Hybrid Benefit: nodes with own licences cost as much as Linux.
 
 use serde_json::{Map, Value, json};
 
 use super::Cluster;
 use crate::property::value_at;
 
+const PROFILE: &str = "windowsProfile";
 /// Key in the envelope of a record, which its document does not show: when the benefit was last switched.
 pub(super) const LICENCE_SINCE: &str = "kelsonLicenceSince";
 
@@ -18,7 +19,12 @@ impl Cluster {
         self.envelope.get(LICENCE_SINCE).and_then(Value::as_u64).unwrap_or(0)
     }
 
-    pub(super) fn take_licence(&mut self, before: Option<&Cluster>, now: u64) {
+    pub(super) fn take_windows_profile(&mut self, before: Option<&Cluster>, now: u64) {
+        // A document that a client sends back has the default profile, which is no change.
+        let had_none = before.is_some_and(|before| !before.properties.contains_key(PROFILE));
+        if had_none && self.properties.get(PROFILE) == Some(&default_profile()) {
+            self.properties.retain(|name, _| name != PROFILE);
+        }
         if before.is_some_and(|before| before.has_hybrid_benefit() != self.has_hybrid_benefit()) {
             self.envelope.insert(LICENCE_SINCE.into(), now.into());
         }
@@ -27,8 +33,11 @@ impl Cluster {
     /// AKS gives a profile to the clusters that can have Windows pools. The Azure CLI changes only one that exists.
     pub(super) fn show_windows_profile(&self, properties: &mut Map<String, Value>) {
         if self.network().network_plugin() != "kubenet" && !self.is_for_tests() {
-            let default = || json!({"adminUsername": "azureuser", "enableCSIProxy": true});
-            properties.entry("windowsProfile").or_insert_with(default);
+            properties.entry(PROFILE).or_insert_with(default_profile);
         }
     }
+}
+
+fn default_profile() -> Value {
+    json!({"adminUsername": "azureuser", "enableCSIProxy": true})
 }

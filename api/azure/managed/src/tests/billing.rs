@@ -65,8 +65,10 @@ async fn after_random_changes_the_invoice_equals_a_naive_sum() {
 #[tokio::test]
 async fn a_reservation_needs_a_list_price() {
     let api = Api::start().await;
-    for (location, status) in [("westus2", 400), ("nowhere", 400), ("eastus2", 201)] {
-        let order = json!({"sku": {"name": "Standard_D4s_v5"}, "location": location, "properties": {"term": "P3Y", "quantity": 1}});
+    for (size, location, status) in
+        [("Standard_E8ds_v5", "westus2", 400), ("Standard_D4s_v5", "nowhere", 400), ("Standard_D4s_v5", "eastus2", 201)]
+    {
+        let order = json!({"sku": {"name": size}, "location": location, "properties": {"term": "P3Y", "quantity": 1}});
         assert_eq!(api.call_root("PUT", "/providers/Microsoft.Capacity/reservationOrders/r", order).await.0, status);
     }
 }

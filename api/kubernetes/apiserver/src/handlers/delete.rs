@@ -36,7 +36,7 @@ pub(crate) struct Deleted {
 
 /// The options of a request, and whether it is a dry run.
 fn options(request: &ApiRequest<'_>) -> ApiResult<(DeleteOptions, bool)> {
-    let (options, dry_run) = DeleteOptions::of(request)?;
+    let (options, dry_run) = request.delete_options()?;
     let has_policy = options.propagation_policy.is_some() || options.orphan_dependents.is_some();
     request.notes.warn_all(kinds::hooks(request.resource()).orphan_warning.filter(|_| !has_policy).map(String::from));
     Ok((options, dry_run))

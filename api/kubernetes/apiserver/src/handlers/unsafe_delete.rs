@@ -8,7 +8,7 @@ use super::encode;
 use crate::auth::Decision;
 use crate::cache::Entry;
 use crate::kinds;
-use crate::request::{ApiRequest, DeleteOptions};
+use crate::request::ApiRequest;
 use crate::status::{Answer, StatusError};
 
 /// The right that is needed beside `delete`.
@@ -17,7 +17,7 @@ const VERB: &str = "unsafe-delete-ignore-read-errors";
 /// Whether a request is such a deletion.
 pub(super) fn is_asked(request: &ApiRequest<'_>) -> bool {
     let is_deletion = request.verb == "delete" && request.target.subresource.is_none();
-    is_deletion && DeleteOptions::of(request).is_ok_and(|(options, _)| options.is_unsafe())
+    is_deletion && request.delete_options().is_ok_and(|(options, _)| options.is_unsafe())
 }
 
 /// # Errors

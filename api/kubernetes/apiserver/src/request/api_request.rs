@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
+use super::delete_options::DeleteOptions;
 use super::negotiation::Accept;
 use super::notes::Notes;
 use super::query::Query;
@@ -47,6 +48,14 @@ pub(crate) struct ApiRequest<'a> {
 }
 
 impl ApiRequest<'_> {
+    /// The options of a deletion, and whether it is a dry run.
+    ///
+    /// # Errors
+    /// Those of [`DeleteOptions::read`].
+    pub fn delete_options(&self) -> ApiResult<(DeleteOptions, bool)> {
+        DeleteOptions::read(&self.query, &self.parts.headers, self.body, self.target.name.is_empty())
+    }
+
     /// The resource in the version in which objects are stored.
     pub fn resource(&self) -> &Arc<Resource> {
         self.target.resource()

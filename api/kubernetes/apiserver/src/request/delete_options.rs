@@ -6,9 +6,8 @@ use kelson_objects::json_view;
 use kelson_schema::features::{self, Gate};
 use serde_json::{Value, json};
 
-use super::negotiation::Encoding;
-use super::query::check_dry_run;
-use super::{ApiRequest, negotiation};
+use super::negotiation::{self, Encoding};
+use super::query::{Query, check_dry_run};
 use crate::status::{ApiResult, StatusError};
 use crate::validate::{Errors, Path};
 
@@ -41,14 +40,17 @@ impl DeleteOptions {
     ///
     /// # Errors
     /// 400 for a malformed body, 422 for options that contradict each other.
-    pub fn of(request: &ApiRequest<'_>) -> ApiResult<(DeleteOptions, bool)> {
-        let query = &request.query;
+    pub(super) fn read(
+        query: &Query,
+        headers: &HeaderMap,
+        body: &Bytes,
+        is_collection: bool,
+    ) -> ApiResult<(DeleteOptions, bool)> {
         let text = |name: &str| query.has(name).then(|| query.get(name).to_string());
-        let mut options = if request.body.is_empty() {
+        let mut options = if body.is_empty() {
             // For a collection, the version is that of its list.
             let preconditions = Preconditions { uid: text("uid"), resource_version: text("resourceVersion") };
-            let has_preconditions =
-                !request.target.name.is_empty() && (query.has("uid") || query.has("resourceVersion"));
+            let has_preconditions = !is_collection && (query.has("uid") || query.has("resourceVersion"));
             DeleteOptions {
                 grace_period_seconds: query.number("gracePeriodSeconds")?,
                 preconditions: has_preconditions.then_some(preconditions),
@@ -58,7 +60,7 @@ impl DeleteOptions {
                 ..DeleteOptions::default()
             }
         } else {
-            DeleteOptions::parse(&request.parts.headers, request.body)?
+            DeleteOptions::parse(headers, body)?
         };
         // kube-apiserver ignores all of the query next to a body. A dry run must not delete anything.
         if query.has("dryRun") && options.dry_run.as_ref().is_none_or(Vec::is_empty) {
@@ -66,7 +68,7 @@ impl DeleteOptions {
         }
         options.check()?;
         if options.is_unsafe() {
-            options.check_unsafe(request.target.name.is_empty())?;
+            options.check_unsafe(is_collection)?;
         }
         let dry_run = options.is_dry_run()?;
         Ok((options, dry_run))

@@ -181,6 +181,7 @@ const CLOCK_RULES: [ClockRule; 3] = [
             "kubelet/play.rs",
             "reflectors.rs",
             // Latencies for metrics, the pacer's type of time, and the pause after a panic.
+            "kube/client_metrics.rs",
             "scheduler/src/binding.rs",
             "scheduler/src/driver/",
             "status_delay.rs",

@@ -95,7 +95,7 @@ impl StateRepair {
         self.server.handles.transport.end(Error::Replaced);
     }
 
-    /// Turns a failure that the next start can repair into [`Error::Replaced`], after which callers open the node again.
+    /// Turns a failure that the next start can repair into [`Error::Replaced`], after which callers reopen the node.
     pub(crate) async fn explain(&self, failure: Error) -> Error {
         let Error::Storage(text) = &failure else { return failure };
         if PeerList::read(&self.path).is_none() {

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from lib.control_plane import ADDRESS, poll, running
-
 from monitoring.upstream import Upstream
 
 ADDRESSES = [ADDRESS, "192.0.2.2", "192.0.2.3"]
@@ -188,7 +187,8 @@ class Servers(Cluster):
             poll(self.is_last_ready, f"a server; see {self.logs}")
 
         shutil.copy(first / "pki/ca.crt", self.data)
-        view = [str(self.kubectl_program), f"--kubeconfig={first}/admin.kubeconfig", "config", "view", "--raw", "-ojson"]
+        view = [str(self.kubectl_program), f"--kubeconfig={first}/admin.kubeconfig"]
+        view += ["config", "view", "--raw", "-ojson"]
         admin = json.loads(subprocess.run(view, check=True, stdout=subprocess.PIPE).stdout)["users"][0]["user"]
         (self.data / "admin.crt").write_bytes(base64.b64decode(admin["client-certificate-data"]))
         (self.data / "admin.key").write_bytes(base64.b64decode(admin["client-key-data"]))

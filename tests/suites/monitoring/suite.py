@@ -26,7 +26,6 @@ from typing import Any
 from lib.arguments import absolute, enter_lab, path_parser
 from lib.control_plane import is_isolated, link_programs, poll, running
 from lib.outcomes import checked
-
 from monitoring import prometheus
 from monitoring.clusters import ADDRESSES, PORTS, RECORDER, Cluster, Programs, Servers
 from monitoring.upstream import Upstream, download_mixin, read_yaml

@@ -78,7 +78,7 @@ class Stores:
             f"--initial-advertise-peer-urls={self.scheme}://{machine.address}:{port + 1}",
         ]
 
-    def start(self, machine: Machine, port: int, *command: str, advertised: int = 0) -> Service:
+    def start(self, machine: Machine, port: int, *command: str | Path, advertised: int = 0) -> Service:
         url = f"{self.scheme}://{machine.address}"
         flags = [f"--listen-client-urls={url}:{port}", f"--advertise-client-urls={url}:{advertised or port}"]
         flags += [f"--listen-peer-urls={url}:{port + 1}", f"--listen-metrics-urls=http://{machine.address}:{port + 2}"]

@@ -47,7 +47,7 @@ pub struct ProgramOverrides {
     pub kube_proxy: Map<String, Value>,
     /// Flags for kube-proxy's log, each as `NAME=VALUE`.
     pub(crate) kube_proxy_flags: Vec<String>,
-    /// Whether the node fails when the kubelet or kube-proxy keeps ending from its first start on, as with a wrong flag.
+    /// Whether the node fails when the kubelet or kube-proxy keeps ending from its first start, as with a wrong flag.
     pub(crate) fails_with_programs: bool,
     /// The second address of a dual-stack node. Its pods then have both families.
     pub ipv6_address: Option<Ipv6Addr>,

@@ -9,6 +9,7 @@ managed identities that they borrow from Microsoft, and the network of `VirtualN
 import argparse
 import contextlib
 import json
+import os
 import re
 import sys
 import tempfile
@@ -187,7 +188,10 @@ def main() -> None:
     parser.add_argument("folder", type=Path, help="the recordings")
     parser.add_argument("--only", default="", metavar="REGEX", help="replay the recordings with such names")
     parser.add_argument("--jobs", type=int, default=2, help="recordings at a time")
+    parser.add_argument("--kubectl", type=Path, help="for `az aks command invoke`; by default the one in PATH")
     options = parser.parse_args()
+    if options.kubectl:
+        os.environ["PATH"] = f"{options.kubectl.absolute().parent}{os.pathsep}{os.environ['PATH']}"
 
     files = [file for file in sorted(options.folder.glob("*.yaml")) if re.search(options.only, file.stem)]
     with ThreadPoolExecutor(options.jobs) as pool:

@@ -157,6 +157,10 @@ fn review_token(region: &Region, cluster: &Cluster, spec: &TokenReviewSpec) -> V
 
 /// Whether an administrators' group or a role assignment allows a request. Kubernetes RBAC has decided before.
 fn is_allowed(region: &Region, cluster: &Cluster, spec: &SubjectAccessReviewSpec) -> bool {
+    if !cluster.has_rbac() {
+        return spec.groups().iter().any(|group| group == "system:authenticated");
+    }
+
     let mut principals: Vec<String> = spec.groups().iter().map(str::to_lowercase).collect();
     if cluster.has_entra() && cluster.admin_groups().any(|group| principals.contains(&group.to_lowercase())) {
         return true;

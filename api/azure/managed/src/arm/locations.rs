@@ -1,4 +1,4 @@
-//! `Microsoft.ContainerService/locations`: Kubernetes versions, and the operations that clients poll.
+//! `Microsoft.ContainerService/locations`: versions, roles of trusted access, and the operations that clients poll.
 
 use serde_json::{Value, json};
 
@@ -18,6 +18,7 @@ pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
             let message = "This region offers no revision of the Istio add-on, because it does not run Istio.";
             Err(ArmError::bad("OperationNotSupported", message))
         }
+        ["trustedaccessroles"] => Ok(Reply::list(trusted_access_roles())),
         ["operations"] => Ok(operations(region)),
         ["operations", id] => {
             let operation = find(id)?;
@@ -43,6 +44,40 @@ pub fn get(region: &Region, path: &[&str]) -> ArmResult<Reply> {
         }
         _ => Err(ArmError::new(404, "InvalidResourceType", "No such path in this location.")),
     }
+}
+
+/// What Azure's services may do in a cluster. None of them runs in a region, so a binding of a role is only stored.
+fn trusted_access_roles() -> Vec<Value> {
+    const READ: &str = "get list";
+    const WRITE: &str = "create get list patch update delete";
+    let words = |text: &str| text.split(' ').collect::<Value>();
+    let rule = |verbs: &str, group: &str, resources: &str| {
+        let resources = words(resources);
+        json!({"verbs": words(verbs), "apiGroups": [group], "resources": resources})
+    };
+
+    let backup = vec![
+        rule(
+            &format!("{WRITE} watch"),
+            "clusterbackup.dataprotection.microsoft.com",
+            "backups validateforbackups restores validateforrestores deletebackups",
+        ),
+        rule(WRITE, "", "configmaps"),
+    ];
+    let learning = vec![rule(WRITE, "", "services services/proxy")];
+    let defender = vec![
+        rule(READ, "rbac.authorization.k8s.io", "clusterrolebindings clusterroles rolebindings roles"),
+        rule(READ, "batch", "cronjobs jobs"),
+        rule(READ, "networking.k8s.io", "ingresses networkpolicies"),
+        rule(READ, "apps", "replicasets statefulsets daemonsets deployments"),
+        rule(READ, "", "namespaces nodes pods services serviceaccounts"),
+    ];
+    let roles = [
+        ("Microsoft.DataProtection/backupVaults", "backup-operator", backup),
+        ("Microsoft.MachineLearningServices/workspaces", "mlworkload", learning),
+        ("Microsoft.Security/pricings", "microsoft-defender-operator", defender),
+    ];
+    roles.map(|(source, name, rules)| json!({"sourceResourceType": source, "name": name, "rules": rules})).into()
 }
 
 /// Operations on clusters that began or ended in the last 24 hours.

@@ -6,6 +6,7 @@ use super::Cluster;
 use super::documents::{AgentPoolProfile, Envelope, ManagedClusterProperties, PoolUpgradeProfile};
 use super::dual_stack::IPV6_RANGES;
 use super::network::{API_HOST, POD_RANGE_SINCE};
+use super::rbac::WITHOUT_RBAC;
 use super::test_profile::WITHIN_QUOTA;
 use super::version::Version;
 use super::windows::LICENCE_SINCE;
@@ -69,7 +70,8 @@ impl Cluster {
         self.show_windows_profile(&mut properties);
 
         let mut envelope = self.envelope.clone();
-        for hidden in [PROFILE_FIELD, POD_RANGE_SINCE, API_HOST, IPV6_RANGES, WITHIN_QUOTA, LICENCE_SINCE] {
+        for hidden in [PROFILE_FIELD, POD_RANGE_SINCE, API_HOST, IPV6_RANGES, WITHIN_QUOTA, LICENCE_SINCE, WITHOUT_RBAC]
+        {
             envelope.remove(hidden);
         }
         if let Some(principal) = self.principal() {

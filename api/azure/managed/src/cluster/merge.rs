@@ -89,6 +89,7 @@ impl Cluster {
         cluster.take_windows_profile(before, request.now);
         cluster.take_version(before, version.as_ref())?;
         cluster.take_sku(before, request.catalogue, request.now)?;
+        cluster.take_rbac(before)?;
         cluster.upgrade_managed_pools(request.catalogue, request.now)?;
         cluster.take_pools(before.is_none(), pools.as_ref(), request)?;
         cluster.take_pod_range_change(before, request.now)?;

@@ -17,6 +17,7 @@ pub mod network;
 pub(crate) mod node_guard;
 mod outbound;
 mod profile;
+mod rbac;
 pub(crate) mod real_vms;
 mod references;
 mod restrictions;

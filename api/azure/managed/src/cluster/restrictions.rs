@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 
 use super::Cluster;
 use crate::error::{ArmError, ArmResult};
-use crate::pool::Pool;
+use crate::pool::{HOST_ENCRYPTION, Pool, asks_for_host_encryption};
 use crate::property::{self, Property, Section, State};
 
 /// A value that is not enforced.
@@ -95,6 +95,10 @@ impl Cluster {
         if self.has_automatic_sku() && !self.is_automatic() {
             warnings.push("sku.name is set and NOT enforced: only new clusters get the presets of Automatic".into());
         }
+        if self.pools.iter().any(|record| record.is_real && asks_for_host_encryption(&record.pool)) {
+            warnings.push(format!("{HOST_ENCRYPTION} is set and NOT enforced: data is stored without encryption"));
+        }
+        warnings.extend(self.rbac_warning());
         warnings.dedup();
         warnings
     }

@@ -22,3 +22,9 @@ pub use rules::{Surroundings, check_all, check_change, complete, target_version}
 pub const DEFAULT_SIZE: &str = "Standard_D4ds_v5";
 /// Key of the label and the taint of spot nodes.
 pub const SPOT_KEY: &str = "kubernetes.azure.com/scalesetpriority";
+
+pub(crate) const HOST_ENCRYPTION: &str = "enableEncryptionAtHost";
+
+pub(crate) fn asks_for_host_encryption(pool: &Pool) -> bool {
+    pool.rest.get(HOST_ENCRYPTION).is_some_and(|is_on| is_on == true)
+}

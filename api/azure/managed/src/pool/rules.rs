@@ -47,7 +47,7 @@ pub(crate) fn complete_with(pool: &mut Pool, around: &Surroundings<'_>, rules: P
     }
     choose(&mut pool.mode, "mode", &["User", "System"])?;
     choose(&mut pool.scale_set_priority, "scaleSetPriority", &["Regular", "Spot"])?;
-    choose(&mut pool.r#type, "type", &["VirtualMachineScaleSets", "VirtualMachines"])?;
+    choose(&mut pool.r#type, "type", &["VirtualMachineScaleSets", "VirtualMachines", "AvailabilitySet"])?;
     choose(&mut pool.scale_down_mode, "scaleDownMode", &["Delete", "Deallocate"])?;
     choose(&mut pool.power_state.code, "powerState.code", &["Running", "Stopped"])?;
     let behavior = &mut pool.upgrade_settings.undrainable_node_behavior;

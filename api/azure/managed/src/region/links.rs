@@ -18,6 +18,10 @@ impl Region {
             cluster.tenant = tenant.clone();
             self.check_node_group(cluster)?;
         }
+        if !cluster.has_rbac() && !self.host.asks_for_reviews() {
+            let message = "The clusters of this region always have Kubernetes RBAC. Leave enableRBAC out.";
+            return Err(ArmError::parameter("enableRBAC", message));
+        }
         if self.has_entra(cluster) {
             let named = cluster.properties.aad_profile().tenant_id();
             let is_new = before.is_none_or(|before| before.properties.aad_profile().tenant_id() != named);

@@ -119,7 +119,7 @@ mod tests {
             "apiServerAccessProfile": {"authorizedIpRanges": ["192.0.2.0/24", "office"]},
         });
         old.properties.extend(stored.as_object().unwrap().clone());
-        old.pools[0].pool.rest.insert("enableEncryptionAtHost".into(), true.into());
+        old.pools[0].pool.rest.insert("workloadRuntime".into(), "KataVmIsolation".into());
         let earlier = open().await;
         earlier.clusters.put("g/c", old).await.unwrap();
         earlier.resources.put("/vm", json!({"properties": {"adminPassword": "hidden"}})).await.unwrap();
@@ -142,7 +142,7 @@ mod tests {
 
         let change = |properties: Value| merged(Some(&cluster), &json!({"properties": properties}));
         assert_eq!(merged(Some(&cluster), &cluster.document()).unwrap().properties, cluster.properties);
-        let pool = json!({"agentPoolProfiles": [{"name": "a", "enableEncryptionAtHost": false}]});
+        let pool = json!({"agentPoolProfiles": [{"name": "a", "workloadRuntime": "OCIContainer"}]});
         assert_eq!(change(pool).unwrap().restriction_warnings().len(), 0);
         assert!(change(json!({"diskEncryptionSetID": "new"})).is_err());
     }

@@ -63,6 +63,18 @@ fn check_real_labels(record: &PoolRecord) -> ArmResult<()> {
     Ok(())
 }
 
+/// Only simulated VMs can have encryption at the host: they have no disks. A stored setting may stay.
+fn check_host_encryption(record: &PoolRecord, earlier: Option<&PoolRecord>) -> ArmResult<()> {
+    let is_on = |record: &PoolRecord| pool::asks_for_host_encryption(&record.pool);
+    let why = match earlier {
+        Some(earlier) if is_on(record) && !is_on(earlier) => "it is chosen at the creation. Add another pool",
+        None if is_on(record) && record.is_real => "the disks of real VMs are not encrypted. Leave the parameter out",
+        _ => return Ok(()),
+    };
+    let message = format!("Pool {} cannot have {}: {why}.", record.pool.name, pool::HOST_ENCRYPTION);
+    Err(ArmError::parameter(pool::HOST_ENCRYPTION, message))
+}
+
 /// How a node of a pool registers, with the labels that all of them have.
 fn registration(name: &str, pool: &Pool) -> NodeRegistration {
     let mut labels = pool.node_labels.clone();
@@ -81,6 +93,7 @@ impl Region {
             let earlier = before.and_then(|before| before.pool(&record.pool.name));
             record.is_real = self.is_real(&record.pool, earlier)?;
             check_real_labels(record)?;
+            check_host_encryption(record, earlier)?;
             has_new_real |= record.is_real && earlier.is_none();
         }
         check_machines(cluster, before)?;

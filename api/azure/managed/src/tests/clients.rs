@@ -83,3 +83,11 @@ fn only_the_move_to_the_overlay_changes_the_range_of_pods() {
     flat.pools[0].is_real = true;
     assert!(merged(Some(&flat), overlay("192.168.0.0/16")).is_err() && merged(Some(&flat), overlay("")).is_ok());
 }
+
+#[tokio::test]
+async fn the_roles_of_trusted_access_are_listed() {
+    let api = Api::start().await;
+    let roles = api.get("/providers/Microsoft.ContainerService/locations/eastus/trustedAccessRoles").await;
+    assert_eq!(roles["value"][0]["name"], "backup-operator");
+    assert_eq!(roles["value"][0]["rules"][1]["resources"], json!(["configmaps"]));
+}

@@ -123,3 +123,16 @@ async fn a_cluster_with_real_vms_does_not_sleep_and_its_fork_is_simulated() {
     api.ok("POST", &format!("{CLUSTER}/fork"), json!({"name": "copy"})).await;
     assert!(!api.region.cluster("g/copy").unwrap().has_real_vms());
 }
+
+#[tokio::test]
+async fn only_new_simulated_pools_take_encryption_at_the_host() {
+    let api = Api::start().await;
+    api.create(json!({})).await;
+    let mut real = pool(1, json!({"kelson-vms": "real"}));
+    real["properties"]["enableEncryptionAtHost"] = true.into();
+    assert_eq!(refusal(&api, "real", real).await, "400 InvalidParameter");
+
+    let simulated = json!({"properties": {"enableEncryptionAtHost": true}});
+    assert_eq!(refusal(&api, "work", simulated.clone()).await, "400 InvalidParameter");
+    api.change("PUT", "/agentPools/new", simulated).await;
+}

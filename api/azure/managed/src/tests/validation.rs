@@ -161,3 +161,34 @@ async fn a_budget_without_disruptions_blocks_upgrades_of_nodes_unless_they_are_f
     forced["properties"]["upgradeSettings"] = json!({"overrideSettings": {"forceUpgrade": true}});
     api.change("PUT", "", forced).await;
 }
+
+#[tokio::test]
+async fn a_cluster_without_rbac_allows_all_but_anonymous_clients() {
+    let api = Api::start().await;
+    api.create(json!({"enableRBAC": false})).await;
+    let cluster = api.region.cluster("g/c").unwrap();
+    let wanted = api.region.provider().unwrap().wanted_control_plane(&cluster).unwrap();
+    let server = Api { token: wanted.reviews.expect("its API servers ask the region").token, ..api };
+
+    let path = format!("/kubernetes/{}/reviews", cluster.uid);
+    for (group, is_allowed) in [("system:authenticated", true), ("system:unauthenticated", false)] {
+        let review = json!({"kind": "SubjectAccessReview", "spec": {"user": "u", "groups": [group]}});
+        let (_, answer) = server.call_root("POST", &path, review).await;
+        assert_eq!(answer["status"]["allowed"], is_allowed, "{answer}");
+    }
+}
+
+#[tokio::test]
+async fn an_availability_set_is_the_only_pool_and_has_no_autoscaler() {
+    let api = Api::start().await;
+    let pools = json!([{"name": "a", "type": "AvailabilitySet"}]);
+    let mut body = json!({"properties": {"agentPoolProfiles": pools}});
+    assert_eq!(api.code("PUT", CLUSTER, body.clone()).await, "400 InvalidParameter", "the default is the overlay");
+    body["properties"]["networkProfile"] = json!({"networkPlugin": "kubenet"});
+    api.change("PUT", "", body).await;
+
+    let scaled = json!({"properties": {"enableAutoScaling": true, "minCount": 1, "maxCount": 2}});
+    for (pool, body) in [("a", scaled), ("b", json!({}))] {
+        assert_eq!(api.code("PUT", &format!("{CLUSTER}/agentPools/{pool}"), body).await, "400 InvalidParameter");
+    }
+}

@@ -2,6 +2,7 @@
 
 use kelson_objects::{List, Object, json_object};
 use serde_json::Value;
+use time::format_description::well_known::Rfc3339;
 use time::macros::format_description;
 use time::{Date, Duration, OffsetDateTime, Time, UtcOffset, Weekday};
 
@@ -9,6 +10,7 @@ use time::{Date, Duration, OffsetDateTime, Time, UtcOffset, Weekday};
 struct MaintenanceConfigurationProperties {
     maintenance_window: MaintenanceWindow,
     time_in_week: List<TimeInWeek>,
+    not_allowed_time: List<DateSpan>,
 }
 
 #[json_object]
@@ -55,6 +57,13 @@ struct Recurrence {
 /// Whether a maintenance configuration allows an upgrade at a time. `properties` are those of the resource.
 pub fn is_open(properties: &Value, now: OffsetDateTime) -> bool {
     let properties = MaintenanceConfigurationProperties::of(properties);
+    let parse = |text: &str| OffsetDateTime::parse(text, &Rfc3339).ok();
+    let mut excluded =
+        properties.not_allowed_time().iter().filter_map(|span| parse(span.start()).zip(parse(span.end())));
+    if excluded.any(|(start, end)| (start..=end).contains(&now)) {
+        return false;
+    }
+
     let window = properties.maintenance_window();
     if window.json().is_object() {
         return is_within(window, now);
@@ -207,5 +216,10 @@ mod tests {
         assert!(is_open(&hours, datetime!(2026-12-25 02:30 UTC)));
         assert!(!is_open(&hours, datetime!(2026-12-25 03:00 UTC)));
         assert!(!is_open(&json!({}), datetime!(2026-12-25 03:00 UTC)));
+
+        let mut excluded = hours;
+        excluded["notAllowedTime"] = json!([{"start": "2026-12-24T00:00:00.000Z", "end": "2026-12-25T02:00:00Z"}]);
+        assert!(!is_open(&excluded, datetime!(2026-12-25 01:30 UTC)));
+        assert!(is_open(&excluded, datetime!(2026-12-25 02:30 UTC)));
     }
 }

@@ -9,7 +9,7 @@ use super::violation::{Violation, in_reserved_range};
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
 use crate::cluster::documents::Envelope;
-use crate::pool::Pool;
+use crate::pool::{Pool, asks_for_host_encryption};
 use crate::property::value_at;
 
 const PORTS: &str = "networkProfile.loadBalancerProfile.allocatedOutboundPorts";
@@ -46,6 +46,7 @@ pub(super) fn violations(cluster: &Cluster) -> Vec<Violation> {
     found.extend(lack_of_ports(cluster));
     for record in cluster.live_pools() {
         found.extend(of_size(&record.pool));
+        found.extend(of_availability_set(cluster, &record.pool));
         found.extend(of_kubelet(&record.pool));
     }
     found
@@ -101,12 +102,33 @@ fn lack_of_ports(cluster: &Cluster) -> Option<Violation> {
     })
 }
 
+fn has_trusted_launch(pool: &Pool) -> bool {
+    let is_on = |path: &str| value_at(&pool.rest, path) == true;
+    is_on("securityProfile.enableSecureBoot") || is_on("securityProfile.enableVTPM")
+}
+
+fn of_availability_set(cluster: &Cluster, pool: &Pool) -> Option<Violation> {
+    if pool.r#type != "AvailabilitySet" {
+        return None;
+    }
+    let features = [
+        (cluster.live_pools().count() > 1, "other pools"),
+        (cluster.network().network_plugin_mode() == "overlay", "the overlay"),
+        (pool.enable_auto_scaling || cluster.is_autoprovisioned(), "autoscaling"),
+        (!pool.availability_zones.is_empty(), "zones"),
+        (has_trusted_launch(pool), "Trusted Launch"),
+        (asks_for_host_encryption(pool), "encryption at the host"),
+    ];
+    let (_, feature) = features.into_iter().find(|(is_used, _)| *is_used)?;
+    let rule = format!("an AvailabilitySet does not work with {feature}. Use VirtualMachineScaleSets");
+    Some(Violation::of_pool(&pool.name, "type", &rule))
+}
+
 /// Features that the VM size of a pool lacks.
 fn of_size(pool: &Pool) -> Vec<Violation> {
     let Some(size) = Catalogue::embedded().size(&pool.vm_size) else { return Vec::new() };
     let is_on = |path: &str| value_at(&pool.rest, path) == true;
     let is_arm = size.arch == "arm64";
-    let has_trusted_launch = is_on("securityProfile.enableSecureBoot") || is_on("securityProfile.enableVTPM");
     let can_partition = ["A100", "H100", "H200", "GB200"].iter().any(|model| size.gpu_model.contains(model));
 
     let rules = [
@@ -117,7 +139,7 @@ fn of_size(pool: &Pool) -> Vec<Violation> {
             "on an Arm64 size it needs the osSKU AzureLinux",
         ),
         (
-            has_trusted_launch && !size.generation.contains("V2"),
+            has_trusted_launch(pool) && !size.generation.contains("V2"),
             "securityProfile",
             "Trusted Launch needs a size that supports generation 2",
         ),

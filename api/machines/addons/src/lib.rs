@@ -6,6 +6,7 @@
 mod apply;
 mod built_in;
 mod failures;
+pub mod hosted;
 mod ingress;
 mod inventory;
 mod load_balancer;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
 use parking_lot::Mutex;
@@ -18,7 +19,9 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Connections at a time; more wait in the listener's backlog.
+use crate::hosted;
+
+/// Connections of one listener at a time; more wait in the listener's backlog.
 const MAX_CONNECTIONS: usize = 1024;
 /// How long a client waits for a server.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -35,6 +38,8 @@ pub struct ServerList {
     pub addresses: Vec<String>,
     /// CA and token for the checks.
     pub credentials: Kubeconfig,
+    /// Whether they are behind the router of a region.
+    pub is_hosted: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,20 +62,22 @@ struct Balancer {
     active: Mutex<Active>,
     /// Requests a check before its time.
     suspicion: Notify,
+    is_hosted: bool,
 }
 
-/// Passes the connections of `listener` on, until this is dropped.
-pub async fn serve(listener: TcpListener, servers: watch::Receiver<ServerList>) {
+/// Passes the connections of `listeners` on, until this is dropped.
+pub async fn serve(listeners: Vec<TcpListener>, servers: watch::Receiver<ServerList>) {
     let checker = Checker { servers: servers.clone(), connections: Mutex::default() };
-    run(listener, servers, |address| checker.check(address)).await;
+    run(listeners, servers, |address| checker.check(address)).await;
 }
 
 async fn run<F: Future<Output = Health>>(
-    listener: TcpListener,
+    listeners: Vec<TcpListener>,
     servers: watch::Receiver<ServerList>,
     check: impl Fn(String) -> F,
 ) {
-    let balancer = Arc::new(Balancer::default());
+    let is_hosted = servers.borrow().is_hosted;
+    let balancer = Arc::new(Balancer { is_hosted, ..Balancer::default() });
     let watching = async {
         loop {
             let addresses = servers.borrow().addresses.clone();
@@ -79,7 +86,8 @@ async fn run<F: Future<Output = Health>>(
             let _ = timeout(INTERVAL, balancer.suspicion.notified()).await;
         }
     };
-    tokio::join!(watching, accept(listener, balancer.clone()));
+    let accepting = join_all(listeners.into_iter().map(|listener| accept(listener, balancer.clone())));
+    tokio::join!(watching, accepting);
 }
 
 async fn accept(listener: TcpListener, balancer: Arc<Balancer>) {
@@ -126,7 +134,8 @@ impl Balancer {
     async fn connect(&self) -> (TcpStream, Active) {
         loop {
             let active = self.active.lock().clone();
-            match active.replaced.run_until_cancelled(TcpStream::connect(active.address.clone())).await {
+            let connected = active.replaced.run_until_cancelled(hosted::connect(&active.address, self.is_hosted)).await;
+            match connected {
                 Some(Ok(stream)) => return (stream, active),
                 Some(Err(_)) => {
                     self.suspicion.notify_one();
@@ -202,7 +211,7 @@ mod tests {
         let seen = ready.clone();
         let check =
             move |address| std::future::ready(if *seen.lock() == address { Health::Ready } else { Health::Silent });
-        let _running = AbortOnDropHandle::new(tokio::spawn(run(listener, servers.subscribe(), check)));
+        let _running = AbortOnDropHandle::new(tokio::spawn(run(vec![listener], servers.subscribe(), check)));
         let mut first = TcpStream::connect(port).await.unwrap();
         assert_eq!(first.read_u8().await.unwrap(), b'a');
         *ready.lock() = b;

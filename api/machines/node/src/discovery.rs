@@ -20,6 +20,8 @@ pub const CLUSTER_PATH: &str = "/kelson/v1/cluster";
 pub const TUNNEL_PATH: &str = "/kelson/v1/tunnel";
 /// Header of the response at [`CA_PATH`]: the server's time in seconds since 1970.
 pub const TIME_HEADER: &str = "kelson-time";
+/// Header of that response in a hosted cluster, which a machine reaches only under the name in its URL.
+pub const HOSTED_HEADER: &str = "kelson-hosted";
 /// Annotation of a Node: the [`ClusterInfo::ca_generation`] that it has applied.
 pub const CA_GENERATION: &str = "kelson.dev/ca-generation";
 /// Annotation of a Node: the ID of the key that has signed the tokens of its programs and pods.
@@ -90,17 +92,24 @@ impl ClusterInfo {
 pub struct ClusterResponse {
     #[serde(flatten)]
     pub(crate) info: ClusterInfo,
-    /// `None` from servers of earlier releases.
+    /// `None` from servers of earlier releases, and from hosted clusters.
     pub(crate) service_account_key: Option<String>,
     /// `None` for the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cluster_domain: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_hosted: bool,
 }
 
 impl ClusterResponse {
     /// `key` is the ID of the key with which all servers sign tokens, or empty while they change to another one.
     pub fn new(info: ClusterInfo, key: String) -> ClusterResponse {
-        ClusterResponse { info, service_account_key: Some(key), cluster_domain: None }
+        ClusterResponse { info, service_account_key: Some(key), cluster_domain: None, is_hosted: false }
+    }
+
+    /// The response of a [hosted](crate::hosted) cluster.
+    pub fn hosted(info: ClusterInfo) -> ClusterResponse {
+        ClusterResponse { info, service_account_key: None, cluster_domain: None, is_hosted: true }
     }
 
     /// Names the DNS domain of Services, or `None` for the default.
@@ -179,8 +188,20 @@ fn hash(block: &str) -> Option<String> {
 /// # Errors
 /// If the server is out of reach, is of another cluster, or has another time. The text names the remedy.
 pub async fn pinned_authority(url: &str, token: &JoinToken) -> Result<String> {
+    Ok(discover(url, token).await?.authority)
+}
+
+/// What a machine must know before it sends a credential.
+pub(crate) struct Discovered {
+    /// PEM.
+    pub authority: String,
+    pub is_hosted: bool,
+}
+
+/// [`pinned_authority`], with the kind of the cluster.
+pub(crate) async fn discover(url: &str, token: &JoinToken) -> Result<Discovered> {
     let fetched = tokio::time::timeout(TIMEOUT, fetch_bundle(url)).await.unwrap_or_else(|_| Err(anyhow!("timed out")));
-    let (bundle, time) = fetched.with_context(|| {
+    let (Discovered { authority: bundle, is_hosted }, time) = fetched.with_context(|| {
         format!("cannot reach {url}; check the URL, that `kelson server` runs there, and that its port is open")
     })?;
     let Some(pinned) = certificates(&bundle).find(|block| hash(block).as_ref() == Some(&token.ca_hash)) else {
@@ -189,10 +210,10 @@ pub async fn pinned_authority(url: &str, token: &JoinToken) -> Result<String> {
         );
     };
     check_clock(time, SystemTime::now())?;
-    Ok(format!("{pinned}\n"))
+    Ok(Discovered { authority: format!("{pinned}\n"), is_hosted })
 }
 
-async fn fetch_bundle(url: &str) -> Result<(String, SystemTime)> {
+async fn fetch_bundle(url: &str) -> Result<(Discovered, SystemTime)> {
     let mut config = Kubeconfig { server: url.into(), ..Kubeconfig::default() };
     config.options.insecure_skip_tls_verify = true;
     let https = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
@@ -206,7 +227,9 @@ async fn fetch_bundle(url: &str) -> Result<(String, SystemTime)> {
         bundle.extend_from_slice(&frame.map_err(anyhow::Error::from_boxed)?.into_data().unwrap_or_default());
         ensure!(bundle.len() <= MAX_BUNDLE_BYTES, "the CA bundle is too long");
     }
-    Ok((String::from_utf8_lossy(&bundle).into(), time.context("the response lacks the server's time")?))
+    let is_hosted = parts.headers.contains_key(HOSTED_HEADER);
+    let discovered = Discovered { authority: String::from_utf8_lossy(&bundle).into(), is_hosted };
+    Ok((discovered, time.context("the response lacks the server's time")?))
 }
 
 fn check_clock(server: SystemTime, own: SystemTime) -> Result<()> {

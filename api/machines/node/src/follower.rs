@@ -51,14 +51,18 @@ impl Follower {
 
     fn publish(&self) {
         let info = &self.membership.info;
-        let mut addresses: Vec<_> =
-            info.servers.iter().chain([&self.first_url]).filter_map(|url| address(url)).collect();
+        let is_hosted = self.membership.is_hosted;
+        // A router chooses a member for each connection to the cluster's name, so a check would say nothing about it.
+        let first_url = (!is_hosted).then_some(&self.first_url);
+        let mut addresses: Vec<_> = info.servers.iter().chain(first_url).filter_map(|url| address(url)).collect();
         addresses.sort();
         addresses.dedup();
         let mut credentials = Kubeconfig { certificate_authority: info.ca_bundle.clone().into(), ..Default::default() };
         credentials.options.token_file = Some(self.layout.proxy_token());
-        credentials.options.tls_server_name = SERVER_NAME.into();
-        self.servers.send_replace(ServerList { addresses, credentials });
+        if !is_hosted {
+            credentials.options.tls_server_name = SERVER_NAME.into();
+        }
+        self.servers.send_replace(ServerList { addresses, credentials, is_hosted });
     }
 
     /// Returns when the node's programs need new files and a new start. The server of `session` is the balancer.

@@ -18,6 +18,7 @@ mod environment;
 mod features;
 mod files;
 mod follower;
+pub mod hosted;
 pub mod image;
 mod leave;
 mod lifecycle;

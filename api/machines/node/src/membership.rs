@@ -28,6 +28,9 @@ pub struct Membership {
     /// The DNS domain of Services, which never changes; `None` for the default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cluster_domain: Option<String>,
+    /// Whether the servers are behind the router of a region, which never changes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hosted: bool,
 }
 
 impl Membership {
@@ -83,7 +86,7 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig, own: &KubeletCer
             let renewed =
                 tokio::time::timeout(RENEWAL_PATIENCE, proxy_token::request(bootstrap, Some(own), None)).await;
             let proxy_token = renewed.ok().and_then(Result::ok).map_or_else(|| token.clone(), |renewed| renewed.text);
-            let membership = Membership { joined_with, info, cluster_domain: known.cluster_domain.clone() };
+            let membership = Membership { joined_with, info, ..known.clone() };
             return Ok(Enrolment { proxy_token, membership: Some(membership) });
         }
 
@@ -104,10 +107,11 @@ pub async fn enrol(layout: &NodeLayout, bootstrap: &Kubeconfig, own: &KubeletCer
                 kelson_common::shell_words::quote_path(&layout.folder)
             );
         }
-        let membership = cluster.map(|ClusterResponse { info, cluster_domain, .. }| Membership {
+        let membership = cluster.map(|ClusterResponse { info, cluster_domain, is_hosted, .. }| Membership {
             joined_with,
             info,
             cluster_domain,
+            is_hosted,
         });
         Ok(Enrolment { proxy_token, membership })
     };

@@ -30,7 +30,7 @@ use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
 use crate::runtime::{ContainerRuntime, external};
 use crate::session::{Session, start_loop};
-use crate::{balancer, checks, dns, image, leave, network, proxy_token, tunnel};
+use crate::{balancer, checks, dns, hosted, image, leave, network, proxy_token, tunnel};
 
 /// A node with real containers on this machine.
 pub struct RealNode {
@@ -159,8 +159,11 @@ impl RealNode {
             }
             power_cut::recover(layout)?;
             certificates.recover()?;
+            let is_hosted = follower.as_ref().is_some_and(|(follower, _)| follower.membership.is_hosted);
+            let mut listeners = if is_hosted { hosted::listen(&self.programs).await? } else { Vec::new() };
             let follower = follower.map(|(follower, listener)| {
-                start_loop(&mut tasks.balancer, "balancer", balancer::serve(listener, follower.servers.subscribe()));
+                listeners.push(listener);
+                start_loop(&mut tasks.balancer, "balancer", balancer::serve(listeners, follower.servers.subscribe()));
                 follower
             });
             let ended =

@@ -110,6 +110,11 @@ impl NodeView {
         REAL_LABEL.split_once('=').is_some_and(|(key, value)| self.metadata.labels.get(key).is_some_and(|v| v == value))
     }
 
+    /// Whether a machine runs it. The simulated copy of a real node in a fork has its label, and a loopback address.
+    pub fn is_machine(&self) -> bool {
+        self.is_real() && self.address().is_some_and(|address| !address.is_loopback())
+    }
+
     /// Whether it takes pods without tolerations. A new node keeps a taint for a moment after it has become Ready.
     pub fn is_untainted(&self) -> bool {
         self.spec.taints.iter().all(|taint| taint.effect == "PreferNoSchedule")

@@ -9,7 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::arguments::{self, KubeletArgument, ProxyArgument};
 use crate::checks;
-use crate::discovery::{self, ClusterInfo, JoinToken, SERVER_NAME};
+use crate::discovery::{self, ClusterInfo, Discovered, JoinToken, SERVER_NAME};
 use crate::features::NodeFeatures;
 use crate::files::{NodeLayout, NodeSettings};
 use crate::machine::NodeMachine;
@@ -125,9 +125,10 @@ impl Worker {
         );
         let is_pinned =
             |authority: &String| JoinToken::new(authority, "").is_some_and(|pin| pin.ca_hash == token.ca_hash);
-        let authority = match Membership::load(&self.node.layout).map(|known| known.joined_with).filter(is_pinned) {
-            Some(authority) => authority,
-            None => match stop.run_until_cancelled(discovery::pinned_authority(&url, &token)).await {
+        let recorded = Membership::load(&self.node.layout).filter(|known| is_pinned(&known.joined_with));
+        let Discovered { authority, is_hosted } = match recorded {
+            Some(known) => Discovered { authority: known.joined_with, is_hosted: known.is_hosted },
+            None => match stop.run_until_cancelled(discovery::discover(&url, &token)).await {
                 Some(fetched) => fetched?,
                 None => return Ok(()),
             },
@@ -135,7 +136,9 @@ impl Worker {
         let certificate_authority = authority.into();
         let mut bootstrap =
             Kubeconfig { server: url, certificate_authority, token: token.credential, ..Default::default() };
-        bootstrap.options.tls_server_name = SERVER_NAME.into();
+        if !is_hosted {
+            bootstrap.options.tls_server_name = SERVER_NAME.into();
+        }
         RealNode { bootstrap, ..self.node }.join(self.overrides, stop, ready).await
     }
 }

@@ -79,6 +79,7 @@ pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset, reset_with};
 pub use repair::{Repaired, repair_certificates, repair_certificates_with};
 pub use restore::{Restored, restore, restore_chosen, revert, verify_backup};
+pub use routes::hosted::HostedRoutes;
 pub use run::{RemovedServer, RunningServer, run, run_with};
 
 /// Version of this program.

@@ -37,6 +37,11 @@ pub fn key(gvr: &Gvr, namespace: &str, name: &str) -> Bytes {
 pub struct StoredObjects(Arc<dyn Store>);
 
 impl StoredObjects {
+    /// The storage of an API server without encryption at rest.
+    pub fn unencrypted(store: Arc<dyn Store>) -> StoredObjects {
+        StoredObjects(store)
+    }
+
     /// Starts an API server, and returns it with its storage.
     pub async fn start_gateway(
         store: Arc<dyn Store>,

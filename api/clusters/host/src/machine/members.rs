@@ -115,6 +115,7 @@ impl Members {
             reviews: wanted.reviews.clone(),
             rotations: wanted.rotations,
             profile: profile.clone(),
+            pod: None,
         };
         let wanted_settings: Vec<Settings> = kept.iter().map(settings).collect();
         let surplus_settings: Vec<Settings> = surplus.iter().map(settings).collect();

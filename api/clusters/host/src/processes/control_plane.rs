@@ -25,12 +25,14 @@ use kelson_generic::authentication::TokenWebhookConfig;
 use kelson_generic::authorization::AuthorizationWebhookConfig;
 use kelson_generic::webhook::{Credentials, Endpoint};
 use kelson_kube::{AuditConfig, AuditFormat, AuthorizationMode, ConfigFile, Gateway, User};
+use kelson_node::discovery::ClusterInfo;
+use kelson_node::hosted::ENDPOINT_ADDRESSES;
 use kelson_process::{listen, shutdown};
 use kelson_programs::certificates::Certificates;
 use kelson_programs::components;
 use kelson_programs::node_tokens::NodeTokens;
 use kelson_raft::Node;
-use kelson_wire::kube::Client;
+use kelson_wire::kube::{Client, Transport};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -38,10 +40,11 @@ use tokio_util::sync::CancellationToken;
 use super::clock_requests::{ClockRequest, start_clock};
 use super::event_expiry::EventExpiry;
 use super::member_backups::MemberBackups;
+use super::pod::{self, PodSettings};
 use super::{orphans, store_member};
 use crate::component_flags::FlaggedSettings;
 use crate::feature_gates;
-use crate::files::AUDIT_LOGS;
+use crate::files::{AUDIT_LOGS, NODES_KUBECONFIG, secret_file};
 use crate::member_list::Member;
 use crate::node_start::NodeStart;
 use crate::stores::Stores;
@@ -68,6 +71,7 @@ rules:
   - system:kube-scheduler
   - kelson:simulated-nodes
   - kelson:logs
+  - kelson:machines
 - level: None
   nonResourceURLs: ["/healthz*", "/livez*", "/readyz*", "/metrics", "/version", "/openapi/*", "/api", "/api/*", "/apis", "/apis/*"]
 - level: Metadata
@@ -78,7 +82,7 @@ const AUDIT_BACKUPS: u32 = 1;
 
 /// What the region decides.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// Data, certificates and kubeconfig of the cluster.
     pub folder: PathBuf,
     /// Id of the cluster in the Resource Manager API, for its logs.
@@ -105,6 +109,9 @@ pub(crate) struct Settings {
     pub rotations: Rotations,
     /// The default for other clusters than test clusters.
     pub profile: TestProfile,
+    /// `None` in a local region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod: Option<PodSettings>,
 }
 
 impl Settings {
@@ -123,6 +130,56 @@ impl Settings {
     pub fn is_first(&self) -> Result<bool> {
         Ok(self.members.first() == Some(self.own()?))
     }
+
+    /// The index of this member in the list.
+    fn place(&self) -> usize {
+        self.members.iter().position(|member| member.name == self.name).unwrap_or_default()
+    }
+
+    /// This member's address among the endpoints of the `kubernetes` Service.
+    fn advertised(&self) -> IpAddr {
+        match self.pod {
+            Some(_) => ENDPOINT_ADDRESSES[self.place() % ENDPOINT_ADDRESSES.len()].into(),
+            None => advertised(self.real_pod_cidr.is_some()),
+        }
+    }
+
+    fn certificate_names(&self) -> Vec<String> {
+        let mut names = self.profile.certificate_names();
+        if self.pod.is_some() {
+            // On a machine, each of them leads to any member.
+            names.extend(ENDPOINT_ADDRESSES.map(|address| address.to_string()));
+        }
+        names
+    }
+
+    /// The ranges of the pods on real nodes, if the cluster can have such nodes.
+    fn real_pod_cidrs(&self) -> Result<Option<Vec<String>>> {
+        let ipv4 = match &self.pod {
+            Some(pod) => Some(pod.machine_pod_cidr()?),
+            None => self.real_pod_cidr.clone(),
+        };
+        let ipv6 = self.profile.ipv6.map(|ipv6| ipv6.pods.to_string());
+        Ok(ipv4.map(|ipv4| std::iter::once(ipv4).chain(ipv6).collect()))
+    }
+
+    /// What the machines of a hosted cluster learn about it. `authority` is its CA in PEM.
+    fn cluster_info(&self, pod: &PodSettings, authority: &str) -> Result<ClusterInfo> {
+        let (service_network, service_prefix) = self.services;
+        Ok(ClusterInfo {
+            cluster_id: pod.url.clone(),
+            servers: pod.member_urls.clone(),
+            ca_bundle: authority.into(),
+            client_signer: authority.into(),
+            kubelet_signer: authority.into(),
+            ca_generation: self.rotations.certificates,
+            cluster_cidr: self.real_pod_cidrs()?.unwrap_or_default().join(","),
+            service_cidr: format!("{service_network}/{service_prefix}"),
+            disabled: kelson_addons::hosted::DISABLED.map(String::from).into(),
+            version: env!("CARGO_PKG_VERSION").into(),
+            ..ClusterInfo::default()
+        })
+    }
 }
 
 /// The address at which pods reach the API servers: that of the router, in a cluster with real VMs.
@@ -131,7 +188,7 @@ fn advertised(has_real_vms: bool) -> IpAddr {
 }
 
 /// The range of a cluster's Services.
-pub(crate) fn services(wanted: &ControlPlane) -> Result<Range> {
+pub fn services(wanted: &ControlPlane) -> Result<Range> {
     range(&wanted.service_cidr).with_context(|| format!("range of Services {:?}", wanted.service_cidr))
 }
 
@@ -140,13 +197,31 @@ pub(crate) fn services(wanted: &ControlPlane) -> Result<Range> {
 ///
 /// # Errors
 /// If the folder cannot be written to.
-pub(crate) async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile) -> Result<()> {
+pub async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile) -> Result<()> {
     let folder = folder.to_owned();
     let port = wanted.address.port;
     let services = services(wanted)?;
     let advertised = advertised(wanted.real_pod_cidr.is_some());
     let names = profile.certificate_names();
     tokio::task::spawn_blocking(move || write_keys(&folder, port, services, advertised, names)).await?
+}
+
+/// [`prepare`] for a member with a folder of its own, which has the cluster's CAs and signing keys. It also writes the
+/// kubeconfig of the simulated nodes.
+///
+/// # Errors
+/// If the folder cannot be written to.
+pub async fn prepare_member(settings: &Settings) -> Result<()> {
+    let settings = settings.clone();
+    let write = move || {
+        let folder = &settings.folder;
+        write_keys(folder, settings.port, settings.services, settings.advertised(), settings.certificate_names())?;
+
+        let file = folder.join("pki/nodesim.kubeconfig");
+        let text = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        secret_file(&folder.join(NODES_KUBECONFIG), &text)
+    };
+    tokio::task::spawn_blocking(write).await?
 }
 
 fn write_keys(folder: &Path, port: u16, services: Range, advertised: IpAddr, names: Vec<String>) -> Result<()> {
@@ -176,6 +251,9 @@ pub async fn run() -> Result<()> {
     let mut input = super::input::lines();
     let line = input.recv().await.context("no settings on standard input")?;
     let settings: Settings = serde_json::from_str(&line).context("settings on standard input")?;
+    if settings.pod.is_some() {
+        pod::check_profile(&settings.profile)?;
+    }
     orphans::register(&settings.folder)?;
     start_clock(&settings.folder)?;
     if settings.is_first()? {
@@ -247,7 +325,7 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     let store = Arc::new(LocalStore::new(node.clone(), limits.max_request_bytes).with_quota(limits.quota_bytes));
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, settings.own()?.api));
     let certificates = Certificates::open(&settings.folder.join("pki"), address)?.with_services(settings.services);
-    let certificates = certificates.with_names(settings.profile.certificate_names());
+    let certificates = certificates.with_names(settings.certificate_names());
     let (service_network, service_prefix) = settings.services;
     let flagged = FlaggedSettings::read(&settings.profile, version.1)?;
     let gates = feature_gates::of_cluster(&*store, version.1).await?;
@@ -260,27 +338,42 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         kubelets_started: Some(NodeStart::ended(&settings.folder)),
         ..components::gateway_config(&certificates, address)?
     });
-    let advertised = advertised(settings.real_pod_cidr.is_some());
+    let advertised = settings.advertised();
     config.advertise.set_ip(advertised);
     config.resource_metrics &= settings.profile.serves_resource_metrics();
     config.egress_selector =
         settings.real_pod_cidr.as_ref().map(|_| ConfigFile::from_text(kelson_vm::egress_selector(&settings.folder)));
+    let is_in_pod = settings.pod.is_some();
+    if is_in_pod {
+        pod::configure(&mut config, &settings.folder);
+    }
     if let Some(ipv6) = settings.profile.ipv6 {
         config.service_cidrs = [config.service_ranges(), vec![ipv6.services.into()]].concat();
     }
     set_identities(&mut config, settings)?;
-    if settings.is_first()? {
+    // The members of a local region share one folder.
+    if is_in_pod || settings.is_first()? {
         feature_gates::save_changes(&settings.folder, config.features)?;
     }
     rotation::delete_earlier_tokens(&*store, settings.rotations).await.context("bootstrap tokens")?;
     let names = settings.members.iter().map(|member| member.name.clone()).collect();
     let chaos = ChaosInterceptor::of_member(store.clone(), &settings.id, &settings.name, names);
     parts.clients.start("faults", chaos.clone().follow(parts.clients.token()));
-    let gateway = Gateway::start_with(store, config, Some(NodeTokens::around(chaos))).await.context("API server")?;
+    let gateway =
+        Gateway::start_with(store.clone(), config, Some(NodeTokens::around(chaos))).await.context("API server")?;
+    let mut routes = None;
+    let mut addons = None;
+    if let Some(hosted) = &settings.pod {
+        let info = settings.cluster_info(hosted, certificates.ca_pem())?;
+        // The API server's last requests still need the egress proxy.
+        routes = Some(hosted.start_tunnels(&settings.folder, &gateway, store, info.clone(), &mut parts.stores)?);
+        addons = Some((pod::admin(&gateway), info));
+    }
+    let address = if is_in_pod { pod::listen_address(address.port()) } else { address };
     // Connections are accepted only when they can be served: until then clients are sent to other members.
     let listener = listen::on(address, "the port of the API server")?;
     let tls = certificates.server_tls(advertised)?;
-    parts.gateways.start("API server", gateway.clone().serve(listener, tls, parts.gateways.token()));
+    parts.gateways.start("API server", gateway.clone().serve_with(listener, tls, routes, parts.gateways.token()));
 
     let client = |name: &str| Client::new(gateway.transport(User::new(name, &["system:authenticated"])), name);
     let token = parts.clients.token();
@@ -293,16 +386,18 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     let controllers = client("system:kube-controller-manager").with_field_manager("kube-controller-manager");
     let elected = election(&controllers, "kube-controller-manager");
     let mut configured = flagged.controllers(components::controllers_config(&certificates)?);
-    if let Some(pods) = &settings.real_pod_cidr {
-        configured.cluster_cidrs = vec![pods.clone()];
-        configured.cluster_cidrs.extend(settings.profile.ipv6.map(|ipv6| ipv6.pods.to_string()));
+    if let Some(pods) = settings.real_pod_cidrs()? {
+        configured.cluster_cidrs = pods;
     }
     configured.simulated_provisioners = match settings.profile.kind_cluster {
         Some(_) => vec![LOCAL_PATH_PROVISIONER.into()],
         None => PROVISIONERS.map(String::from).into(),
     };
     let features = flagged.controller_features(gates);
-    let run = move |token| kelson_controllers::run_with(controllers.clone(), configured.clone(), features, token);
+    let run = move |token| {
+        let running = kelson_controllers::run_with(controllers.clone(), configured.clone(), features, token);
+        with_addons(running, addons.clone())
+    };
     parts.clients.start("controllers", lead(elected, token.clone(), run));
     let scheduler = client("system:kube-scheduler").with_field_manager("kube-scheduler");
     let elected = election(&scheduler, "kube-scheduler");
@@ -312,9 +407,23 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
     parts.clients.start("scheduler", lead(elected, token.clone(), run));
     let folder = settings.folder.clone();
     let id = settings.id.clone();
-    let logs = logs::collect(client("kelson:logs"), folder, id, Demand::always(), token);
+    // In pods each member has a log store, and the region would get the rows of objects from all of them.
+    let objects = if is_in_pod && !settings.is_first()? { Demand::on_request() } else { Demand::always() };
+    let logs = logs::collect(client("kelson:logs"), folder, id, objects, token);
     parts.clients.start("logs", logs);
     Ok(())
+}
+
+/// Runs the add-ons of a hosted cluster for as long as the controllers, which saves them an election of their own.
+async fn with_addons(
+    controllers: impl Future<Output = Result<(), Error>>,
+    addons: Option<(Arc<dyn Transport>, ClusterInfo)>,
+) -> Result<(), Error> {
+    let Some((admin, info)) = addons else { return controllers.await };
+    tokio::select! {
+        ended = controllers => ended,
+        () = kelson_addons::hosted::run(admin, info) => Ok(()),
+    }
 }
 
 /// Adds the cluster's issuer, its previous signing key, and the login with Entra ID.
@@ -345,7 +454,7 @@ fn set_identities(config: &mut kelson_kube::Config, settings: &Settings) -> Resu
 
 /// The audit log of this member, which the cluster's log store is filled from.
 fn audit(settings: &Settings) -> AuditConfig {
-    let place = settings.members.iter().position(|member| member.name == settings.name).unwrap_or_default();
+    let place = settings.place();
     AuditConfig {
         policy: AUDIT_POLICY.into(),
         log_path: settings.folder.join(AUDIT_LOGS[place.min(AUDIT_LOGS.len() - 1)]),

@@ -7,4 +7,5 @@ mod input;
 mod member_backups;
 pub mod nodes;
 pub(crate) mod orphans;
+pub mod pod;
 mod store_member;

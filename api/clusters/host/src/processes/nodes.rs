@@ -24,6 +24,7 @@ use kelson_programs::{components, standalone};
 use kelson_wire::clock;
 
 use super::clock_requests::{ClockRequest, start_clock};
+use super::pod::KUBELET_PORT;
 use crate::feature_gates;
 use crate::files::{CONTAINER_LOG, NODES_KUBECONFIG, open_log};
 
@@ -47,6 +48,15 @@ struct Vms {
 /// `kelson cloud-nodes`: each line on its standard input lists all VMs. Runs until the input ends.
 /// `driver` mounts the inline CSI volumes of the provider.
 pub async fn run(folder: &Path, region: String, pods: &str, driver: impl InlineDriver) -> Result<()> {
+    run_at(0, folder, region, pods, driver).await
+}
+
+/// [`run`] in the pod of a member. The kubelet has a fixed port, to which the other members are relayed.
+pub async fn run_in_pod(folder: &Path, region: String, pods: &str, driver: impl InlineDriver) -> Result<()> {
+    run_at(KUBELET_PORT, folder, region, pods, driver).await
+}
+
+async fn run_at(kubelet_port: u16, folder: &Path, region: String, pods: &str, driver: impl InlineDriver) -> Result<()> {
     let stop = shutdown::token()?;
     let mut input = super::input::lines();
     let first = input.recv().await.context("no list of VMs on standard input")?;
@@ -56,7 +66,8 @@ pub async fn run(folder: &Path, region: String, pods: &str, driver: impl InlineD
     let participant = Participant::nodes(client.clone());
     let certificates = Certificates::existing(&folder.join("pki"))?;
     let specs: Vec<SimulatedVm> = serde_json::from_str(&first).context("list of VMs")?;
-    let mut config = components::nodesim_config(0, SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), &certificates)?;
+    let mut config =
+        components::nodesim_config(0, SocketAddr::from((Ipv4Addr::LOCALHOST, kubelet_port)), &certificates)?;
     config.region = region;
     config.pod_network = Some(range(pods).with_context(|| format!("range of pods {pods:?}"))?);
     let (simulator, handle) = Simulator::new(client, config).await?;

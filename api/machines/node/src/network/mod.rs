@@ -63,7 +63,8 @@ pub fn prepare(families: &[IpFamily]) -> Result<()> {
 pub async fn remove(programs: &NodePrograms) {
     let cleaned = programs.run("kube-proxy", &["--cleanup"], "").await.map(drop);
     let closed = docker::accept_pods(programs, false).await;
-    for result in [cleaned, closed, nat::remove(programs).await, links::remove(programs).await] {
+    let released = crate::hosted::remove_addresses(programs).await;
+    for result in [cleaned, closed, released, nat::remove(programs).await, links::remove(programs).await] {
         if let Err(error) = result {
             tracing::warn!("a part of the pod network remains: {error:#}");
         }

@@ -17,7 +17,6 @@ use kelson_common::tls::{Verifier, client_config, load_certificate};
 use kelson_wire::kube::Kubeconfig;
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -30,6 +29,7 @@ use crate::annotations::Annotations;
 use crate::balancer::ServerList;
 use crate::certificates::KubeletCertificates;
 use crate::discovery::{SERVER_NAME, TUNNEL_PATH};
+use crate::hosted;
 use crate::objects::NAT_ADDRESS;
 
 /// Pause before the next attempt.
@@ -84,7 +84,8 @@ impl Agent {
     async fn open(&self, address: &str) -> Result<Upgraded> {
         let credentials = self.certificates.identify(&self.servers.borrow().credentials)?;
         let Kubeconfig { certificate_authority, client_certificate, client_key, .. } = &credentials;
-        let stream = TcpStream::connect(address).await?;
+        let is_hosted = self.servers.borrow().is_hosted;
+        let stream = hosted::connect(address, is_hosted).await?;
         stream.set_nodelay(true)?;
         let own = stream.local_addr()?.ip().to_canonical();
         let identity = load_certificate("kubelet certificate", client_certificate, "kubelet key", client_key)?;

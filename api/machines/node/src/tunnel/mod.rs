@@ -5,9 +5,11 @@
 //! TLS runs inside of these streams.
 
 pub(crate) mod agent;
+mod egress;
 mod protocol;
 mod server;
 
+pub use egress::EgressPolicy;
 pub use server::TunnelServer;
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use hyper::body::Incoming;
 use hyper::ext::ReasonPhrase;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs};
 
 /// Value of the header `Upgrade`.
 pub const PROTOCOL: &str = "kelson-tunnel";
@@ -37,8 +37,8 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 /// A connection, or why there is none.
 pub type Dialled = Result<Box<dyn ByteStream>, String>;
 
-/// Connects to `HOST:PORT` from this machine.
-pub async fn dial(target: &str) -> Dialled {
+/// Connects to `HOST:PORT`, or to one of several addresses, from this machine.
+pub async fn dial(target: impl ToSocketAddrs) -> Dialled {
     let connected = tokio::time::timeout(DIAL_TIMEOUT, TcpStream::connect(target)).await;
     let stream = connected.map_err(|_| "i/o timeout")?.map_err(|error| error.to_string())?;
     // Small requests must not wait for more.

@@ -18,22 +18,26 @@ use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use kelson_wire::kube::informer::Informer;
-use kelson_wire::kube::{Body, Client, Gvr, full};
+use kelson_wire::kube::{Body, Client, Gvr, ListParams, full};
 use parking_lot::Mutex;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::egress::{EgressPolicy, Route};
 use super::protocol::{
     self, CONNECTION_WINDOW, DIAL_TIMEOUT, Dialled, PING_INTERVAL, PING_TIMEOUT, PROTOCOL, REASON_HEADER,
     SOURCE_HEADER, STREAM_WINDOW,
 };
-use crate::objects::NodeView;
+use crate::objects::{NodeView, REAL_LABEL};
 
 /// Tunnels of one node. It can reach a server under several addresses. The oldest one makes room.
 const MAX_TUNNELS: usize = 3;
 /// Connections of the API server at a time; more wait in the socket's backlog.
 const MAX_CONNECTIONS: usize = 16_384;
+/// Why a target without a route is refused.
+const NO_ROUTE: &str = "a hosted cluster reaches this address only through its own machines: add one with `kelson node \
+    join`, or ask the operator of the region to add the address to controlPlanes.allowedEgress";
 
 struct Tunnel {
     id: u64,
@@ -47,6 +51,8 @@ struct Shared {
     /// By the name of their node, the newest last.
     tunnels: Mutex<HashMap<String, Vec<Tunnel>>>,
     next_id: AtomicU64,
+    /// `None` allows all direct connections.
+    policy: Option<EgressPolicy>,
 }
 
 /// Runs the tasks of a tunnel until it is closed. They would otherwise serve its open connections to their end.
@@ -66,8 +72,17 @@ pub struct TunnelServer(Arc<Shared>);
 impl TunnelServer {
     /// `client` must be allowed to watch Nodes.
     pub fn new(client: Client) -> TunnelServer {
-        let nodes = Informer::new(Gvr::NODES);
-        TunnelServer(Arc::new(Shared { client, nodes, tunnels: Mutex::default(), next_id: AtomicU64::new(0) }))
+        TunnelServer::with(client, Informer::new(Gvr::NODES), None)
+    }
+
+    /// A server that connects directly only where `policy` allows it. It keeps no simulated Nodes in memory.
+    pub fn isolated(client: Client, policy: EgressPolicy) -> TunnelServer {
+        let real = ListParams { label_selector: REAL_LABEL.into(), ..ListParams::default() };
+        TunnelServer::with(client, Informer::selected(Gvr::NODES, real), Some(policy))
+    }
+
+    fn with(client: Client, nodes: Arc<Informer<NodeView>>, policy: Option<EgressPolicy>) -> TunnelServer {
+        TunnelServer(Arc::new(Shared { client, nodes, tunnels: Mutex::default(), next_id: AtomicU64::new(0), policy }))
     }
 
     /// Answers the request for a tunnel. The caller has authenticated `node`; `peer` is the connection's source.
@@ -142,7 +157,8 @@ impl TunnelServer {
     }
 
     /// Serves `CONNECT` at `socket` until `stop`, for the API server's egress selector. A connection to a node or one
-    /// of its pods goes through the node's tunnel if there is one, and all others are direct.
+    /// of its pods goes through the node's tunnel if there is one, and all others are direct, unless the server is
+    /// [isolated](TunnelServer::isolated).
     ///
     /// # Errors
     /// The socket cannot be created.
@@ -190,17 +206,51 @@ impl TunnelServer {
     }
 
     async fn dial(&self, target: String) -> Dialled {
+        if let Some(policy) = &self.0.policy {
+            return self.dial_isolated(policy, &target).await;
+        }
         let address = target.parse::<SocketAddr>().ok();
         let Some(node) = address.and_then(|address| owner(&self.0.nodes.all(), address.ip())) else {
             return protocol::dial(&target).await;
         };
-        let sender = self.0.tunnels.lock().get(&*node).and_then(|all| all.last()).map(|tunnel| tunnel.sender.clone());
-        let Some(mut sender) = sender else {
+        let Some(sender) = self.sender(&node) else {
             let dialled = protocol::dial(&target).await;
             return dialled.map_err(|error| format!("{error}, and the node {node} has no tunnel to this server"));
         };
+        Self::dial_through(sender, &node, &target).await
+    }
+
+    async fn dial_isolated(&self, policy: &EgressPolicy, target: &str) -> Dialled {
+        let addresses = policy.resolve(target).await;
+        // Until then, the address of a machine could pass for one in the host's network.
+        self.0.nodes.wait_synced().await;
+        let mut machines = self.0.nodes.all();
+        machines.retain(|node| node.is_machine());
+
+        let route = policy.route(target, &addresses, |address| owner(&machines, address));
+        let node = match route {
+            Route::Direct(addresses) => return protocol::dial(addresses.as_slice()).await,
+            Route::Tunnel(node) => node.to_string(),
+            Route::AnyTunnel => self.any_node().ok_or(NO_ROUTE)?,
+        };
+        let Some(sender) = self.sender(&node) else {
+            return Err(format!("the node {node} has no tunnel to this hosted cluster: run `kelson node join` on it"));
+        };
+        Self::dial_through(sender, &node, target).await
+    }
+
+    /// One of the nodes that have a tunnel.
+    fn any_node(&self) -> Option<String> {
+        self.0.tunnels.lock().keys().min().cloned()
+    }
+
+    fn sender(&self, node: &str) -> Option<SendRequest<Empty<Bytes>>> {
+        self.0.tunnels.lock().get(node).and_then(|all| all.last()).map(|tunnel| tunnel.sender.clone())
+    }
+
+    async fn dial_through(mut sender: SendRequest<Empty<Bytes>>, node: &str, target: &str) -> Dialled {
         let through = async {
-            let response = sender.send_request(Request::connect(&target).body(Empty::new())?).await?;
+            let response = sender.send_request(Request::connect(target).body(Empty::new())?).await?;
             if !response.status().is_success() {
                 let reason = response.headers().get(REASON_HEADER).and_then(|reason| reason.to_str().ok());
                 anyhow::bail!("{}", reason.unwrap_or("refused"));

@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, UnixStream};
 use tokio_util::sync::CancellationToken;
 
-use super::{TunnelServer, agent, server};
+use super::{EgressPolicy, TunnelServer, agent, server};
 
 fn node(name: &str, address: &str, range: &str, created: &str) -> Value {
     json!({
@@ -131,6 +131,30 @@ async fn a_revoked_tunnel_takes_its_open_connections_along() {
     let ended = tokio::time::timeout(Duration::from_secs(30), stream.read_to_end(&mut Vec::new())).await.is_ok();
     assert!(ended, "the connection is still open");
     until_refused_with(&socket, &closed, "the node a has no tunnel").await;
+}
+
+#[tokio::test]
+async fn an_isolated_server_needs_a_relay_or_a_tunnel() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let listed = json!({"metadata": {"resourceVersion": "1"}, "items": []});
+    let policy = EgressPolicy::new(vec![("region.test:443".into(), address)], Vec::new());
+    let server = TunnelServer::isolated(Client::new(Arc::new(OneList(listed)), "test"), policy);
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("egress.sock");
+    tokio::spawn(server.clone().serve(socket.clone(), CancellationToken::new()));
+    until_refused_with(&socket, &address.to_string(), "hosted cluster").await;
+    assert!(connect(&socket, "region.test:443").await.unwrap().0.starts_with("HTTP/1.1 200"));
+
+    let (near, far) = tokio::io::duplex(1 << 16);
+    let service = service_fn(move |request| std::future::ready(Ok::<_, Infallible>(server.accept("a", request, None))));
+    tokio::spawn(
+        hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(far), service).with_upgrades(),
+    );
+    tokio::spawn(agent::serve(agent::upgrade(Box::new(near), "server").await.unwrap().0));
+    let reserved = tokio::net::TcpSocket::new_v4().unwrap();
+    reserved.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    until_refused_with(&socket, &reserved.local_addr().unwrap().to_string(), "through the tunnel of a").await;
 }
 
 /// An API server with one list that never changes. It does not stream lists.

@@ -69,6 +69,11 @@ impl Authority {
         Ok(Authority { name, certificate, key: key.serialize_pem(), issuers: None })
     }
 
+    /// An authority that only signs, and is kept elsewhere.
+    pub fn existing(Identity { certificate, key }: Identity) -> Authority {
+        Authority { name: String::new(), certificate, key, issuers: None }
+    }
+
     /// Whether the administrator has provided it.
     pub fn is_custom(&self) -> bool {
         self.issuers.is_some()

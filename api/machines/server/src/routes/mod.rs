@@ -2,27 +2,27 @@
 
 mod cordons;
 mod health;
+pub mod hosted;
 mod keys;
 mod kubernetes;
 mod log;
 mod members;
 mod nodes;
 mod refusal;
+mod request;
 mod status;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Limited};
 use kelson_kube::{Extension, User};
-use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterResponse, TIME_HEADER, TUNNEL_PATH};
+use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterResponse, TUNNEL_PATH};
 use kelson_node::password::NODES_PATH;
 use kelson_node::tunnel::TunnelServer;
-use kelson_wire::kube::{Body, timestamp};
-use serde::de::DeserializeOwned;
+use kelson_wire::kube::Body;
 use subtle::ConstantTimeEq;
 
 use crate::context::{AUTHENTICATED, ServerContext};
@@ -32,11 +32,12 @@ use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
 use crate::key_management::status::own_uses;
 use crate::keys::RotationKind;
 use crate::protocol::{
-    BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, LOG_PATH, MAX_BODY_BYTES, METRICS_PATH,
-    MOVE_CHECK_PATH, PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
+    BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, LOG_PATH, METRICS_PATH, MOVE_CHECK_PATH,
+    PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
 };
 use crate::{monitoring, progress};
-use refusal::{Refusal, json, response};
+use refusal::{Refusal, ca_bundle, json, response};
+use request::{read_body, refuse_impersonation, require, require_node, split_path};
 
 /// How long a request waits for its backup. It is answered within [`TIMEOUT`].
 const BACKUP_WAIT: Duration = Duration::from_secs(55);
@@ -64,20 +65,10 @@ impl Routes {
         let context = &*self.context;
         let method = request.method().clone();
         let uri = request.uri().clone();
-        if request.headers().keys().any(|name| name.as_str().starts_with("impersonate-")) {
-            return Err(Refusal::new(StatusCode::BAD_REQUEST, "these paths do not support impersonation"));
-        }
-        // The route has three segments, and a fourth one names an item.
-        let (route, item) = match uri.path().match_indices('/').nth(3) {
-            Some((at, _)) => (&uri.path()[..at], Some(&uri.path()[at + 1..])),
-            None => (uri.path(), None),
-        };
+        refuse_impersonation(&request)?;
+        let (route, item) = split_path(uri.path());
         match (method, route, item) {
-            (Method::GET, CA_PATH, None) => {
-                let mut bundle = response("application/x-pem-file", context.keys().bundle(|set| &set.cluster));
-                bundle.headers_mut().insert(TIME_HEADER, timestamp::to_unix(SystemTime::now()).0.into());
-                Ok(bundle)
-            }
+            (Method::GET, CA_PATH, None) => Ok(ca_bundle(context.keys().bundle(|set| &set.cluster))),
             (Method::GET, CLUSTER_PATH, None) => {
                 require(user, AUTHENTICATED)?;
                 let keys = context.keys();
@@ -85,9 +76,7 @@ impl Routes {
                 json(&cluster.with_domain(keys.settings.cluster_domain.clone()))
             }
             (Method::GET, TUNNEL_PATH, None) if context.keys().settings.is_enabled("tunnel") => {
-                let user = require(user, "system:nodes")?;
-                let node = user.name.strip_prefix("system:node:");
-                let node = node.ok_or_else(|| Refusal::new(StatusCode::FORBIDDEN, "only nodes open tunnels"))?;
+                let (user, node) = require_node(user)?;
                 let peer = request.extensions().get::<SocketAddr>().map(|peer| peer.ip().to_canonical());
                 let revoked = context.gateway.credential_ended(user, request.extensions());
                 Ok(self.tunnels.accept_until(node, request, peer, revoked))
@@ -229,25 +218,6 @@ fn without_families_of(first: &str, second: &str) -> String {
         !is_taken
     };
     second.split_inclusive('\n').filter(is_kept).collect()
-}
-
-/// The user, if it is in `group`.
-fn require<'a>(user: Option<&'a User>, group: &str) -> Result<&'a User, Refusal> {
-    let is_in = |user: &User, group: &str| user.groups.iter().any(|own| own == group);
-    match user {
-        Some(user) if is_in(user, group) => Ok(user),
-        Some(user) if is_in(user, AUTHENTICATED) => {
-            Err(Refusal::new(StatusCode::FORBIDDEN, format!("User {:?} is not in the group {group}", user.name)))
-        }
-        _ => Err(Refusal::new(StatusCode::UNAUTHORIZED, "Unauthorized")),
-    }
-}
-
-async fn read_body<T: DeserializeOwned>(request: Request<Body>) -> Result<T, Refusal> {
-    let malformed = |why: &dyn std::fmt::Display| Refusal::new(StatusCode::BAD_REQUEST, format!("bad request: {why}"));
-    let body: Body = Limited::new(request.into_body(), MAX_BODY_BYTES).boxed_unsync();
-    let body = body.collect().await.map_err(|error| malformed(&error))?;
-    serde_json::from_slice(&body.to_bytes()).map_err(|error| malformed(&error))
 }
 
 #[cfg(test)]

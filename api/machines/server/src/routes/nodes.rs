@@ -6,7 +6,8 @@
 use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
-use kelson_kube::{Enrollment, User};
+use kelson_kube::pki::Identity;
+use kelson_kube::{Enrollment, Gateway, User};
 use kelson_node::addresses::IPV6_HEADER;
 use kelson_node::credentials::{JOINING_GROUP, SERVERS_GROUP};
 use kelson_node::dns::DOMAIN_HEADER;
@@ -23,12 +24,51 @@ use super::refusal::Refusal;
 use crate::context::{CONTROL_PLANE, NODES_GROUP, ServerContext};
 use crate::keys::{LeafSpec, random_id};
 use crate::options::is_server_name;
-use crate::stored_objects::{self, KUBE_SYSTEM};
+use crate::stored_objects::{self, KUBE_SYSTEM, StoredObjects};
 
 /// Annotation of the Secret: the SHA-256 of the password, which is random and long.
 const HASH: &str = "kelson.dev/password-hash";
 /// Longest life of the certificate with which a kubelet requests its own.
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(3600);
+
+/// The control plane that nodes join: a server, or a member of a hosted cluster.
+#[async_trait::async_trait]
+pub trait Registrar: Sync {
+    fn gateway(&self) -> &Gateway;
+    fn objects(&self) -> &StoredObjects;
+    /// Has all rights.
+    fn client(&self) -> Client;
+    /// A client certificate that is valid for at most `life`.
+    fn sign(&self, spec: LeafSpec<'_>, life: Duration) -> anyhow::Result<Identity>;
+    /// Whether each signer of the cluster copies the ID of an enrollment into the certificates of its kubelet.
+    async fn keeps_enrollments(&self) -> anyhow::Result<bool>;
+}
+
+#[async_trait::async_trait]
+impl Registrar for ServerContext {
+    fn gateway(&self) -> &Gateway {
+        &self.gateway
+    }
+
+    fn objects(&self) -> &StoredObjects {
+        &self.objects
+    }
+
+    fn client(&self) -> Client {
+        self.admin()
+    }
+
+    fn sign(&self, spec: LeafSpec<'_>, life: Duration) -> anyhow::Result<Identity> {
+        self.keys().signers.cluster.sign(spec, SystemTime::now(), life.min(self.options.certificate_lifetime))
+    }
+
+    async fn keeps_enrollments(&self) -> anyhow::Result<bool> {
+        let reports = self.records.reports().await?;
+        let own = self.node.status().member_id;
+        let is_earlier = |id: u64| id != own && reports.get(&id).is_some_and(|report| !report.keeps_enrollments);
+        Ok(!self.node.members().iter().any(|member| is_earlier(member.id)))
+    }
+}
 
 /// The credential of a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,10 +142,10 @@ pub fn check_domain(context: &ServerContext, headers: &http::HeaderMap) -> Resul
 }
 
 /// Binds `name` to the password of the claim, unless another machine has the name or the address.
-pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &NameClaim) -> Result<NameGrant, Refusal> {
+pub async fn claim(context: &dyn Registrar, user: &User, name: &str, claim: &NameClaim) -> Result<NameGrant, Refusal> {
     let forbidden = || Refusal::new(StatusCode::FORBIDDEN, "a node joins with a token of `kelson node token`");
     let credential = Credential::of(user, name).ok_or_else(forbidden)?;
-    let client = context.admin();
+    let client = context.client();
     let secret_name = Enrollment::secret_name(name);
     if !is_server_name(name) || !is_server_name(&secret_name) {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, "the name is invalid or too long: choose another --name"));
@@ -114,7 +154,7 @@ pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &Nam
     let secret = metadata(&client, &Gvr::SECRETS, KUBE_SYSTEM, &secret_name).await?;
     let node = metadata(&client, &Gvr::NODES, "", name).await?;
     let hash = hex::encode(digest(&SHA256, claim.password.as_bytes()));
-    let is_enrolled = context.gateway.is_enrolled(name).await.map_err(anyhow::Error::from_boxed)?;
+    let is_enrolled = context.gateway().is_enrolled(name).await.map_err(anyhow::Error::from_boxed)?;
     let bound = secret.as_ref().filter(|_| is_enrolled);
     // The deletion may have come after the authentication, and the certificate must not begin another enrollment.
     if credential == Credential::Certificate && bound.is_none() && (node.is_none() || secret.is_some()) {
@@ -162,7 +202,7 @@ pub async fn claim(context: &ServerContext, user: &User, name: &str, claim: &Nam
 
 /// Creates the Secret, or replaces `earlier`. Of two claims at a time, one fails here.
 async fn write_secret(
-    context: &ServerContext,
+    context: &dyn Registrar,
     name: &str,
     earlier: Option<&ObjectMeta>,
     secret: Value,
@@ -171,15 +211,15 @@ async fn write_secret(
         Some(earlier) => {
             let key = stored_objects::key(&Gvr::SECRETS, KUBE_SYSTEM, name);
             let cleared = json!({"metadata": {"annotations": null}});
-            context.objects.patch_at(key, &earlier.resource_version, &[cleared, secret]).await?
+            context.objects().patch_at(key, &earlier.resource_version, &[cleared, secret]).await?
         }
-        None => context.objects.create(&Gvr::SECRETS, name, &secret).await?,
+        None => context.objects().create(&Gvr::SECRETS, name, &secret).await?,
     };
     anyhow::ensure!(is_written, "the Secret {name} has just changed");
     Ok(())
 }
 
-fn first_certificate(context: &ServerContext, name: &str, enrollment: &Enrollment) -> Result<NameGrant, Refusal> {
+fn first_certificate(context: &dyn Registrar, name: &str, enrollment: &Enrollment) -> Result<NameGrant, Refusal> {
     let subject = format!("system:node:{name}");
     let uid = enrollment.subject_uid();
     let spec = LeafSpec {
@@ -190,17 +230,13 @@ fn first_certificate(context: &ServerContext, name: &str, enrollment: &Enrollmen
         ..LeafSpec::default()
     };
 
-    let life = CERTIFICATE_LIFE.min(context.options.certificate_lifetime);
-    let signed = context.keys().signers.cluster.sign(spec, SystemTime::now(), life)?;
+    let signed = context.sign(spec, CERTIFICATE_LIFE)?;
     Ok(NameGrant { identity: format!("{}{}", signed.certificate, signed.key) })
 }
 
 /// The ID of a new enrollment. It is empty while a server of an earlier release can lead, whose signer would drop it.
-async fn new_id(context: &ServerContext) -> anyhow::Result<String> {
-    let reports = context.records.reports().await?;
-    let own = context.node.status().member_id;
-    let is_earlier = |id: u64| id != own && reports.get(&id).is_some_and(|report| !report.keeps_enrollments);
-    if context.node.members().iter().any(|member| is_earlier(member.id)) {
+async fn new_id(context: &dyn Registrar) -> anyhow::Result<String> {
+    if !context.keeps_enrollments().await? {
         return Ok(String::new());
     }
     Ok(format!("{:016x}", random_id()?))

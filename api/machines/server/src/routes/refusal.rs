@@ -1,7 +1,10 @@
 //! Responses of the routes.
 
+use std::time::SystemTime;
+
 use http::{HeaderValue, Response, StatusCode, header};
-use kelson_wire::kube::{Body, full};
+use kelson_node::discovery::TIME_HEADER;
+use kelson_wire::kube::{Body, full, timestamp};
 use serde::Serialize;
 use serde_json::json;
 
@@ -50,6 +53,13 @@ pub fn response(media_type: &'static str, body: String) -> Response<Body> {
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
     response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
+}
+
+/// The CAs in PEM, with the time by which a joining machine checks its clock.
+pub fn ca_bundle(pem: String) -> Response<Body> {
+    let mut bundle = response("application/x-pem-file", pem);
+    bundle.headers_mut().insert(TIME_HEADER, timestamp::to_unix(SystemTime::now()).0.into());
+    bundle
 }
 
 pub fn json(value: &impl Serialize) -> Result<Response<Body>, Refusal> {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Args;
+use kelson_commands::region::{LogTable, RegionClient, is_remote};
 pub use kelson_host::logs::collect;
 use kelson_managed::logs::analytics;
 pub use kelson_region::logs::local;
@@ -53,21 +54,36 @@ fn time_span(text: &str) -> Result<String, String> {
 ///
 /// # Errors
 /// If there is no such cluster, or what is wrong with the query.
-pub fn run(options: &Logs) -> Result<()> {
+pub async fn run(options: &Logs) -> Result<()> {
     let query = options.query.clone().unwrap_or_else(|| filtered(options));
-    let answer = kelson_region::logs::query(options.data_dir.as_deref(), options.cluster.as_deref(), &query)?;
-    match options.output {
-        OutputFormat::Json => println!("{}", serde_json::to_string_pretty(&analytics::response(&answer))?),
-        OutputFormat::Table if options.query.is_none() => {
-            for row in &answer.rows {
-                println!("{}", row.iter().map(|value| value.to_text()).collect::<Vec<_>>().join("  "));
-            }
+    let cluster = options.cluster.as_deref();
+    let folder = options.data_dir.clone().map_or_else(kelson_host::default_region_folder, Ok)?;
+    let is_json = options.output == OutputFormat::Json;
+
+    let found = if is_remote(&folder) {
+        let response = RegionClient::connect(&folder).await?.query_logs(cluster, &query).await?;
+        if is_json {
+            return output::print_json(&response);
         }
-        OutputFormat::Table => {
-            let mut table = output::table(answer.columns.iter().map(|column| &column.name));
-            table.add_rows(answer.rows.iter().map(|row| row.iter().map(|value| value.to_text())));
-            println!("{table}");
+        LogTable::of(&response)?
+    } else {
+        let answer = kelson_region::logs::query(options.data_dir.as_deref(), cluster, &query)?;
+        if is_json {
+            return output::print_json(&analytics::response(&answer));
         }
+        let rows = answer.rows.iter().map(|row| row.iter().map(|value| value.to_text().into_owned()).collect());
+        LogTable {
+            columns: answer.columns.iter().map(|column| column.name.to_string()).collect(),
+            rows: rows.collect(),
+        }
+    };
+
+    if options.query.is_none() {
+        found.rows.iter().for_each(|row| println!("{}", row.join("  ")));
+    } else {
+        let mut table = output::table(&found.columns);
+        table.add_rows(found.rows);
+        println!("{table}");
     }
     Ok(())
 }

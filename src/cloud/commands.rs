@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use http::Method;
-use kelson_commands::region::{CONNECTION, Clusters, RegionStart, Tier, cluster_command, in_region, open_region};
+use kelson_commands::region::{
+    CONNECTION, Clusters, RegionStart, Tier, cluster_command, in_region, is_remote, open_region,
+};
 use kelson_host::{log_export, sudo};
 use kelson_kubectl::kubeconfig::SearchPath;
 use kelson_objects::Object;
@@ -185,7 +187,8 @@ async fn dispatch(mut options: Cluster) -> Result<()> {
     let group = options.resource_group.as_deref();
     let has_data_dir = options.folder.data_dir.is_some();
 
-    let has_two_regions = !has_data_dir && sudo::has_clusters();
+    // While a remote region does not answer, the name of its cluster must not come to mean one of root's.
+    let has_two_regions = !has_data_dir && !is_remote(&folder) && sudo::has_clusters();
     let is_for_root = if has_two_regions {
         root_region::has_cluster_of(&options.command, group.unwrap_or(DEFAULT_GROUP), &folder).await
     } else {
@@ -203,7 +206,7 @@ async fn dispatch(mut options: Cluster) -> Result<()> {
 
     let command = match options.command {
         Command::Create(create) => {
-            let creation = create.read(has_data_dir)?;
+            let creation = create.read(&folder, has_data_dir)?;
             if creation.needs_sudo() {
                 return creation.run_as_root(group.unwrap_or(DEFAULT_GROUP), &root_region::arguments()).await;
             }
@@ -280,8 +283,8 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
         Command::Credentials { cluster: Named { name }, kubeconfig } => {
             let search = SearchPath::new(kubeconfig.as_deref());
             let file = search.destination().context("HOME is not set; name a file with --kubeconfig")?;
-            // An entry hides those of the same name in later files.
-            for searched in search.files() {
+            // An entry hides those of the same name in later files. `add_context` checks `file`, and knows the address.
+            for searched in search.files().iter().filter(|searched| searched.as_path() != file) {
                 kelson_kubectl::kubeconfig::check_name(searched, &name)?;
             }
             clusters.add_context(&name, file).await?;

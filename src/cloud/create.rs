@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use kelson_commands::region::{ClusterConfig, NodeCapacity, Tier};
+use kelson_commands::region::{ClusterConfig, NodeCapacity, Tier, require_local};
 use kelson_host::creation::Creation;
 use kelson_host::sudo;
 use serde_json::json;
@@ -81,11 +81,14 @@ fn parse_label(text: &str) -> Result<(String, String), &'static str> {
 
 impl Create {
     /// Reads the files that the flags name. `has_data_dir`: the user has named the region, so root's is no choice.
-    pub fn read(&self, has_data_dir: bool) -> Result<Creation> {
+    pub fn read(&self, folder: &Path, has_data_dir: bool) -> Result<Creation> {
         if let Some(creation) = Creation::handed_over()? {
             return creation.check_profile().map(|()| creation);
         }
         let config = self.config()?;
+        if config.profile.has_real_nodes() {
+            require_local(folder, "a cluster with real nodes")?;
+        }
         ensure!(
             !has_data_dir || !config.profile.has_real_nodes() || sudo::is_root(),
             "real nodes need root: leave --data-dir out, or run all commands for this region with sudo: {}",

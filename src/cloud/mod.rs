@@ -22,7 +22,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kelson_commands::region::process::{self, StartLock};
-use kelson_commands::region::{ON_DEMAND_FLAG, register_region};
+use kelson_commands::region::{ON_DEMAND_FLAG, RemoteConnection, register_region, require_local};
 use kelson_common::cidr::Ipv4Net;
 use kelson_common::tasks::Tasks;
 use kelson_common::umask;
@@ -35,7 +35,7 @@ use kelson_managed::test_cluster::PROFILE_FOLDER;
 use kelson_process::folder::Folder;
 use kelson_process::{listen, shutdown};
 use kelson_raft::{Config, Data, Node};
-use kelson_region::{SecretsStore, environment};
+use kelson_region::{SecretsStore, environment, remote};
 
 use crate::portal;
 use crate::portal::PortalListen;
@@ -76,11 +76,31 @@ pub struct Cloud {
     /// End the region that runs on the data dir. Its clusters come back with its next start.
     #[arg(long, conflicts_with_all = ["background", "listen", "core_quota", "throttle", "vms"])]
     stop: bool,
+    /// Start no region: connect the data dir to a remote one. FILE is its connection.json, or - for standard input.
+    #[arg(long, value_name = "FILE", conflicts_with_all = LOCAL_FLAGS)]
+    connect: Option<PathBuf>,
+    /// Remove that connection from the data dir. The remote region and its clusters stay.
+    #[arg(long, conflicts_with = "connect", conflicts_with_all = LOCAL_FLAGS)]
+    disconnect: bool,
     /// The region ends with its last cluster: `kelson cluster` has started it.
     #[arg(long = ON_DEMAND_FLAG, hide = true)]
     on_demand: bool,
 }
 
+/// The flags, and groups of flags, for a region on this machine.
+const LOCAL_FLAGS: [&str; 11] = [
+    "listen",
+    "advertise_host",
+    "PortalListen",
+    "core_quota",
+    "throttle",
+    "vms",
+    "VmImageOptions",
+    "connected_network",
+    "background",
+    "stop",
+    "on_demand",
+];
 const DEFAULT_CORE_QUOTA: u64 = 10_000;
 
 fn parse_host(text: &str) -> Result<String, &'static str> {
@@ -111,15 +131,26 @@ pub async fn nodes(options: Nodes) -> Result<()> {
 
 /// `kelson cloud`.
 pub async fn run(options: Cloud) -> Result<()> {
+    let folder = options.folder.path()?;
+    if let Some(file) = &options.connect {
+        let parsed = serde_json::from_slice::<RemoteConnection>(&kelson_kubectl::input::read(file)?);
+        let wrong = || format!("{} is not the connection.json of the Secret kelson-connection", file.display());
+        print!("{}", remote::connect(&folder, &parsed.with_context(wrong)?).await?);
+        return Ok(());
+    }
+    if options.disconnect {
+        return remote::disconnect(&folder);
+    }
+
+    require_local(&folder, "this command")?;
     if options.stop {
-        let folder = options.folder.path()?;
         ensure!(process::stop(&folder).await?, "no region runs on {}", folder.display());
         return Ok(());
     }
     if !options.background {
         return serve(options).await;
     }
-    let folder = Folder::kept(Some(options.folder.path()?))?;
+    let folder = Folder::kept(Some(folder))?;
     let mut command = std::process::Command::new(std::env::current_exe().context("this program's path")?);
     command.arg0("kelson").args(std::env::args_os().skip(1).filter(|argument| argument != "--background"));
     print!("{}", StartLock::take(folder.path())?.start(command).await?);

@@ -14,6 +14,7 @@ mod image;
 mod kind;
 mod kind_contents;
 mod plain_nodes;
+mod remote_region;
 mod run;
 mod self_managed;
 mod setup;

@@ -16,6 +16,10 @@ const SCRIPT: &str = "az.sh";
 const TERRAFORM: &str = "terraform.sh";
 /// Name of the file from which the Azure CLI reads the secret. Other users can see the arguments of a process.
 const SECRET: &str = "secret";
+/// Name of the configuration folder of the Azure CLI.
+pub(crate) const AZURE: &str = "azure";
+/// The files beside that folder.
+pub(crate) const FILES: [&str; 4] = [CONNECTION, SECRET, TERRAFORM, SCRIPT];
 
 /// Writes all of them, readable by their owner alone.
 ///
@@ -29,20 +33,24 @@ pub fn write(folder: &Path, url: &str, identity: &Identity) -> Result<()> {
         client_id: identity.client_id.clone(),
         secret: identity.secret.clone(),
     };
-    secret_file(&folder.join(CONNECTION), &serde_json::to_string_pretty(&connection)?)?;
-    let azure = folder.join("azure");
-    install_az_extension(&azure).with_context(|| format!("cannot write {}", azure.display()))?;
-    secret_file(&folder.join(SECRET), &identity.secret)?;
-    secret_file(&folder.join(TERRAFORM), &terraform(folder, url, identity))?;
-    secret_file(&folder.join(SCRIPT), &script(folder, url, identity))
+    write_connection(folder, &connection)
 }
 
-fn script(folder: &Path, url: &str, identity: &Identity) -> String {
+pub(crate) fn write_connection(folder: &Path, connection: &Connection) -> Result<()> {
+    secret_file(&folder.join(CONNECTION), &serde_json::to_string_pretty(connection)?)?;
+    let azure = folder.join(AZURE);
+    install_az_extension(&azure).with_context(|| format!("cannot write {}", azure.display()))?;
+    secret_file(&folder.join(SECRET), &connection.secret)?;
+    secret_file(&folder.join(TERRAFORM), &terraform(folder, connection))?;
+    secret_file(&folder.join(SCRIPT), &script(folder, connection))
+}
+
+fn script(folder: &Path, connection: &Connection) -> String {
     let at = |name: &str| quote_path(&folder.join(name));
-    let id = &identity.client_id;
+    let id = quote(&connection.client_id);
     let secret = at(SECRET);
-    let tenant = &identity.tenant;
-    let url = quote(url);
+    let tenant = quote(&connection.tenant);
+    let url = quote(&connection.url);
     format!(
         "# Leads the Azure CLI of a shell to this region: source it. Other shells keep their configuration.
 export AZURE_CONFIG_DIR={}
@@ -55,15 +63,18 @@ if [ \"$(cat \"$AZURE_CONFIG_DIR/region\" 2>/dev/null)\" != {url} ]; then
 fi
 az login --service-principal -u {id} --password=@{secret} --tenant {tenant} --only-show-errors --output none
 ",
-        at("azure"),
+        at(AZURE),
         at("pki/ca.crt"),
     )
 }
 
 /// The variables of Terraform's provider `azurerm`.
-fn terraform(folder: &Path, url: &str, identity: &Identity) -> String {
+fn terraform(folder: &Path, connection: &Connection) -> String {
     let authority = quote_path(&folder.join("pki/ca.crt"));
-    let Identity { tenant, subscription, client_id, secret, .. } = identity;
+    let tenant = quote(&connection.tenant);
+    let subscription = quote(&connection.subscription);
+    let client_id = quote(&connection.client_id);
+    let secret = quote(&connection.secret);
     format!(
         "# Leads the provider `azurerm` of Terraform or OpenTofu to this region: source it.
 export ARM_METADATA_HOSTNAME={}
@@ -73,18 +84,20 @@ export ARM_CLIENT_ID={client_id}
 export ARM_CLIENT_SECRET={secret}
 export SSL_CERT_FILE={authority}
 ",
-        quote(url.trim_start_matches("https://")),
+        quote(connection.url.trim_start_matches("https://")),
     )
 }
 
 /// What `kelson cloud` prints.
 pub fn help(folder: &Path, url: &str, portal: &str) -> String {
+    format!("Resource Manager API  {url}\nportal                {portal}\n{}", first_steps(folder))
+}
+
+pub(crate) fn first_steps(folder: &Path) -> String {
     let create = kelson_commands::region::cluster_command(folder, "default", "create c1 --node-count 2");
     let script = quote_path(&folder.join(SCRIPT));
     format!(
-        "Resource Manager API  {url}
-portal                {portal}
-data                  {}
+        "data                  {}
 
 Azure CLI, in another shell (the script registers this cloud, and logs in with the region's service principal)
   source {script}

@@ -5,6 +5,7 @@
 //! | [`environment`], `az_extension` | files that lead the Azure CLI and Terraform to the region |
 //! | [`logs`] | log stores in data directories, and queries in KQL |
 //! | [`portal`], `prices` | the portal of a region; list prices |
+//! | [`remote`] | connects a data directory to a region on other machines |
 //! | `secrets_store` | Key Vault volumes of simulated nodes |
 //!
 //! This crate is internal: its items can change in any release.
@@ -14,6 +15,7 @@ pub mod environment;
 pub mod logs;
 pub mod portal;
 mod prices;
+pub mod remote;
 mod secrets_store;
 
 pub use az_extension::install_az_extension;

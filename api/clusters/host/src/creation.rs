@@ -163,7 +163,9 @@ impl Creation {
         let name = &self.name;
         let nodes = node_count(&self.document);
         ensure!(clusters.find(name).await?.is_none(), "the cluster {name} already exists");
-        self.check_sockets(clusters).await?;
+        if !clusters.is_remote() {
+            self.check_sockets(clusters).await?;
+        }
         eprintln!("starting the control plane and {}", progress::count(nodes, "node"));
         let mut progress = Progress::new("nodes", nodes);
         let created = tokio::select! {

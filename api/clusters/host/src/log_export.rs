@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use kelson_commands::region::Clusters;
+use kelson_commands::region::{Clusters, LogTable};
 use kelson_common::file::unless_absent;
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadataList;
@@ -22,18 +22,48 @@ const RESOURCES: [Gvr; 3] = [Gvr::NODES, Gvr::PODS, Gvr::EVENTS];
 const PAGE: &str = "500";
 /// Longest wait for one response of the API server or of containerd.
 const TIMEOUT: Duration = Duration::from_secs(20);
+/// The newest lines of a remote control plane that are exported. They come in one response.
+const REMOTE_LINES: usize = 10_000;
 
 /// Writes the logs of a cluster into a folder, in place of files with the same names.
 pub async fn export(clusters: &Clusters<'_>, name: &str, target: &Path) -> Result<()> {
-    let source = clusters.data_folder(name).await?;
+    let document = clusters.get(name).await?;
     std::fs::create_dir_all(target).with_context(|| format!("cannot create {}", target.display()))?;
     let is_inside = target.canonicalize()?.starts_with(clusters.session.folder.canonicalize()?);
     ensure!(!is_inside, "{} is in the data dir; choose another folder", target.display());
-    write(&target.join("cluster.json"), &format!("{:#}\n", clusters.get(name).await?))?;
-    // The folder has the cluster's keys, too.
-    copy_folder(&source, target, |file| file.ends_with(".log") || file.ends_with(".log.old"))?;
+    write(&target.join("cluster.json"), &format!("{document:#}\n"))?;
 
-    let nodes = RealNodes::of(&source);
+    if !clusters.is_remote() {
+        export_files(&clusters.data_folder(name).await?, target).await?;
+    } else if let Err(error) = export_remote_log(clusters, name, target).await {
+        eprintln!("warning: the export lacks the log of the control plane: {error:#}");
+    }
+    if let Err(error) = export_objects(clusters, name, target).await {
+        eprintln!("warning: the export lacks objects of the cluster: {error:#}");
+    }
+    Ok(())
+}
+
+async fn export_remote_log(clusters: &Clusters<'_>, name: &str, target: &Path) -> Result<()> {
+    let query = format!(
+        "AKSControlPlane | top {REMOTE_LINES} by TimeGenerated desc | order by TimeGenerated asc \
+         | project TimeGenerated, Level, Category, Message"
+    );
+    let cluster = format!("{}/{name}", clusters.group);
+    let rows = LogTable::of(&clusters.session.client.query_logs(Some(&cluster), &query).await?)?.rows;
+    if rows.len() == REMOTE_LINES {
+        eprintln!("warning: the export has the newest {REMOTE_LINES} lines; `kelson logs` finds earlier ones");
+    }
+    let text: String = rows.iter().map(|row| row.join("  ") + "\n").collect();
+    write(&target.join("control-plane.log"), &text)
+}
+
+/// Copies the logs in the folder of a cluster.
+async fn export_files(source: &Path, target: &Path) -> Result<()> {
+    // The folder has the cluster's keys, too.
+    copy_folder(source, target, |file| file.ends_with(".log") || file.ends_with(".log.old"))?;
+
+    let nodes = RealNodes::of(source);
     for node in nodes.names() {
         let folder = target.join(&node);
         copy_folder(&nodes.layout(&node).logs(), &folder, |_| true)?;
@@ -43,9 +73,6 @@ pub async fn export(clusters: &Clusters<'_>, name: &str, target: &Path) -> Resul
         }
     }
 
-    if let Err(error) = export_objects(clusters, name, target).await {
-        eprintln!("warning: the export lacks objects of the cluster: {error:#}");
-    }
     Ok(())
 }
 

@@ -1,18 +1,33 @@
 //! Asks the API servers of a cluster what another version of Kubernetes would refuse or change.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use kelson_clusters::cluster::version::Version;
 use kelson_commands::region::Clusters;
 use kelson_kube::upgrade_check::{OBJECTS_PATH, REQUESTS_PATH, UpgradeReport};
+use kelson_objects::azure::ManagedClusterProperties;
 use kelson_objects::documents::VersionInfo;
+use kelson_objects::json_object;
 use kelson_process::progress::during;
-use kelson_wire::kube::{Client, Https, Kubeconfig};
+use kelson_wire::kube::{Client, Https};
 use serde::Serialize;
 
 use crate::member_list::MemberList;
+
+/// Members of a control plane outside of the free tier.
+const PAID_MEMBERS: usize = 3;
+
+#[json_object]
+struct RemoteCluster {
+    sku: ClusterSku,
+    properties: ManagedClusterProperties,
+}
+
+#[json_object]
+struct ClusterSku {
+    tier: String,
+}
 
 /// The findings for an upgrade.
 #[derive(Serialize)]
@@ -37,7 +52,7 @@ pub async fn dry_run(clusters: &Clusters<'_>, name: &str, wanted: Option<&str>) 
     // All patches of a minor version behave alike.
     let mut report = UpgradeReport::default();
     if target.1 > current.1 {
-        report = during("check", collect(&client, &clusters.data_folder(name).await?)).await?;
+        report = during("check", collect(&client, clusters, name)).await?;
     }
     Ok(DryRun { current_version: current.to_string(), target_version: target.to_string(), report })
 }
@@ -59,7 +74,26 @@ fn target_version(current: Version, wanted: Option<&str>) -> Result<Version> {
     Ok(target)
 }
 
-async fn collect(client: &Client, folder: &Path) -> Result<UpgradeReport> {
+/// The URL of each API server of the cluster at `server`.
+async fn member_urls(clusters: &Clusters<'_>, name: &str, server: &str) -> Result<Vec<String>> {
+    if !clusters.is_remote() {
+        let list = MemberList::load(&clusters.data_folder(name).await?)?;
+        return Ok(list.members.iter().map(|member| member.api_url()).collect());
+    }
+    let cluster = RemoteCluster::from(clusters.get(name).await?);
+    if cluster.sku().tier() == "Free" {
+        return Ok(vec![server.into()]);
+    }
+
+    // The router of a region on Kubernetes has a name for each member.
+    let uid = cluster.properties().resource_uid().context("the cluster has no resourceUID")?;
+    let domain = server.strip_prefix(&format!("https://{uid}."));
+    let domain =
+        domain.context("the members of the cluster are out of reach: run the check on the region's machine")?;
+    Ok((0..PAID_MEMBERS).map(|ordinal| format!("https://{uid}-{ordinal}.{domain}")).collect())
+}
+
+async fn collect(client: &Client, clusters: &Clusters<'_>, name: &str) -> Result<UpgradeReport> {
     let mut report = UpgradeReport::default();
     loop {
         let page = client.get_path(OBJECTS_PATH, &[("continue", &report.next_page)]).await;
@@ -70,9 +104,10 @@ async fn collect(client: &Client, folder: &Path) -> Result<UpgradeReport> {
     }
 
     // Each API server has its own record.
-    let mut config = Kubeconfig::load(&folder.join("kubeconfig"))?;
-    for member in MemberList::load(folder)?.members {
-        config.server = member.api_url();
+    let mut config = clusters.admin_config(name).await?;
+    let urls = member_urls(clusters, name, &config.server).await?;
+    for url in urls {
+        config.server = url;
         let client = Client::new(Arc::new(Https::new(&config).map_err(anyhow::Error::from_boxed)?), "kelson");
         let requests = client.get_path(REQUESTS_PATH, &[]).await;
         report

@@ -136,13 +136,22 @@ fn upgrades_nodes(before: &Cluster, body: &Value) -> bool {
     pools.any(|pool| budgets::is_upgrade(before, pool.name(), pool.orchestrator_version()))
 }
 
-/// The profile that a request for a test cluster names.
+/// The profile that a request for a test cluster has, or whose file it names.
 fn take_profile(region: &Region, request: &Request, body: &mut Value) -> ArmResult<Option<TestProfile>> {
-    let Some(name) = body.as_object_mut().and_then(|body| body.remove(PROFILE_FIELD)) else { return Ok(None) };
+    let Some(sent) = body.as_object_mut().and_then(|body| body.remove(PROFILE_FIELD)) else { return Ok(None) };
     if !request.caller.is_owner {
         return Err(ArmError::new(403, "AuthorizationFailed", "Only the owner of the region creates test clusters."));
     }
-    let taken = region.test_host()?.take_profile(name.as_str().unwrap_or_default());
+
+    let host = region.test_host()?;
+    let taken = if sent.is_object() {
+        let profile: TestProfile = serde_json::from_value(sent).map_err(|error| {
+            ArmError::parameter(PROFILE_FIELD, format!("The profile is invalid: {error}. Use the region's release."))
+        })?;
+        host.check_sent_profile(&profile).map(|()| profile)
+    } else {
+        host.take_profile(sent.as_str().unwrap_or_default())
+    };
     taken.map(Some).map_err(|error| ArmError::parameter(PROFILE_FIELD, error.0))
 }
 

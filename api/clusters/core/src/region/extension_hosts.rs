@@ -114,6 +114,16 @@ pub trait TestClusterHost: Send + Sync {
     /// Reads and deletes the file with a profile that a client on this machine has written.
     fn take_profile(&self, file_name: &str) -> Result<TestProfile, HostError>;
 
+    /// Checks a profile that came in a request. Its sender need not have any right on the host, so a host that takes
+    /// such profiles must refuse all settings that name its files, programs or ports.
+    fn check_sent_profile(&self, _profile: &TestProfile) -> Result<(), HostError> {
+        Err(HostError(
+            "This region takes no such profile from a request. Use `az aks create`, or `kelson cluster create` on the \
+             region's own data dir."
+                .into(),
+        ))
+    }
+
     /// Checks that a control plane of this version takes the gates and flags of a profile.
     fn check_control_plane(&self, profile: &TestProfile, version: Version) -> Result<(), HostError>;
 

@@ -10,6 +10,7 @@ mod node_image;
 mod translate;
 
 use anyhow::{Context, Result};
+use kelson_commands::region::require_local;
 use kelson_host::sudo::{self, owner};
 
 pub use self::commandline::{Invocation, KindCommand};
@@ -17,6 +18,12 @@ pub(crate) use self::create::SUDO_VARIABLE;
 
 /// Carries out a subcommand of `build`, `create`, `delete`, `export`, `get` or `load`.
 pub fn run(invocation: &Invocation) -> Result<()> {
+    if invocation.path() != "kind build node-image"
+        && let Ok(folder) = kelson_host::default_region_folder()
+    {
+        require_local(&folder, "kind, whose data dir follows XDG_DATA_HOME,")?;
+    }
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     kelson_process::runtime::run(runtime, async {
         match invocation.path() {

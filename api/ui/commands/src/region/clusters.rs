@@ -26,6 +26,7 @@ use serde_json::{Value, json};
 use super::cluster_file::{Tier, plain_version};
 use super::documents::{ManagedCluster, NamedList};
 use super::remedy::cluster_command;
+use super::remote::{REMOTE_CONTEXTS, require_local};
 use super::session::{RegionSession, RegionStart};
 
 /// How long a forced upgrade holds: it is for the upgrade that begins with it.
@@ -54,6 +55,11 @@ impl Clusters<'_> {
     /// `kelson cluster` with these arguments, for a message about this group.
     pub fn command(&self, arguments: &str) -> String {
         cluster_command(&self.session.folder, self.group, arguments)
+    }
+
+    /// Whether they run on other machines.
+    pub fn is_remote(&self) -> bool {
+        self.session.client.is_remote()
     }
 
     /// The documents of the group's clusters.
@@ -87,6 +93,7 @@ impl Clusters<'_> {
     /// The document of the cluster that the current context leads to; without such a context, of the only one. Without
     /// `is_of_group` it can be in any resource group.
     pub async fn current(&self, is_of_group: bool, search: &SearchPath) -> Result<Value> {
+        ensure!(!self.is_remote(), "name the cluster: in a remote region, the current context does not choose it");
         let mut all = if is_of_group { self.list().await? } else { self.session.client.all_clusters().await? };
         let authority = search.rest_config(None, None).ok().map(|context| context.config.certificate_authority);
         let is_current = |cluster: &ManagedCluster| {
@@ -117,6 +124,12 @@ impl Clusters<'_> {
 
     /// [`Clusters::create`] for a test cluster.
     pub async fn create_for_tests(&self, name: &str, document: &Value, profile: &TestProfile) -> Result<()> {
+        if self.is_remote() {
+            let mut document = document.clone();
+            document[PROFILE_FIELD] = serde_json::to_value(profile)?;
+            return self.create(name, &document).await;
+        }
+
         let folder = self.session.folder.join(PROFILE_FOLDER);
         if !folder.exists() {
             let mut rest = profile.clone();
@@ -203,7 +216,11 @@ impl Clusters<'_> {
 
     /// The text of a kubeconfig with the cluster's context.
     pub async fn kubeconfig(&self, name: &str) -> Result<String> {
-        let answer = self.act(name, "listClusterUserCredential", None).await?;
+        self.credential(name, "listClusterUserCredential").await
+    }
+
+    async fn credential(&self, name: &str, action: &str) -> Result<String> {
+        let answer = self.act(name, action, None).await?;
         let config =
             CredentialResults::of(&answer).kubeconfigs()[0].value().context("the region returned no kubeconfig")?;
         Ok(String::from_utf8(STANDARD.decode(config)?)?)
@@ -221,6 +238,7 @@ impl Clusters<'_> {
 
     /// The folder with the data and the logs of a cluster.
     pub async fn data_folder(&self, name: &str) -> Result<PathBuf> {
+        require_local(&self.session.folder, "access to the files and real nodes of a cluster")?;
         self.folder(&self.document(name).await?)
     }
 
@@ -236,6 +254,9 @@ impl Clusters<'_> {
             );
         }
         let folder = self.folder(&cluster)?;
+        if self.is_remote() {
+            std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        }
         let absolute = std::path::absolute(file)?;
         if !context_files(&folder).contains(&absolute) {
             let mut list = std::fs::OpenOptions::new().create(true).append(true).open(folder.join(CONTEXT_FILES))?;
@@ -251,9 +272,19 @@ impl Clusters<'_> {
         let folder = self.folder(&self.document(name).await?)?;
         let mut files = context_files(&folder);
         files.extend(search.files().iter().cloned());
-        // A cluster that never started has none.
-        let admin = std::fs::read_to_string(folder.join(ADMIN_KUBECONFIG)).unwrap_or_default();
+        let admin = if self.is_remote() {
+            let config = self.kubeconfig(name).await;
+            config.inspect_err(|error| tracing::warn!("a context of {name} may stay: {error:#}")).unwrap_or_default()
+        } else {
+            // A cluster that never started has none.
+            std::fs::read_to_string(folder.join(ADMIN_KUBECONFIG)).unwrap_or_default()
+        };
         self.session.client.call(Method::DELETE, &self.path(name), None).await?;
+        if self.is_remote() {
+            // A cluster without a context has neither.
+            let _ = std::fs::remove_file(folder.join(CONTEXT_FILES)).and_then(|()| std::fs::remove_dir(&folder));
+        }
+
         let mut changed = Vec::new();
         for file in files {
             match kubeconfig::remove_cluster(&file, &admin) {
@@ -267,13 +298,25 @@ impl Clusters<'_> {
 
     /// Connects to a cluster whose control plane runs.
     pub async fn access(&self, name: &str) -> Result<ClusterAccess> {
-        let config = Kubeconfig::load(&self.folder(&self.document(name).await?)?.join(ADMIN_KUBECONFIG))?;
+        let config = self.admin_config(name).await?;
         Ok(ClusterAccess(Arc::new(Https::new(&config).map_err(anyhow::Error::from_boxed)?)))
     }
 
+    /// The address of a cluster, and the credentials of its administrator.
+    pub async fn admin_config(&self, name: &str) -> Result<Kubeconfig> {
+        if !self.is_remote() {
+            return Ok(Kubeconfig::load(&self.data_folder(name).await?.join(ADMIN_KUBECONFIG))?);
+        }
+        let text = self.credential(name, "listClusterAdminCredential").await?;
+        let mut file = tempfile::NamedTempFile::new_in(&self.session.folder)?;
+        file.write_all(text.as_bytes())?;
+        Ok(Kubeconfig::load(file.path())?)
+    }
+
+    /// That of a remote cluster has only its [`CONTEXT_FILES`].
     fn folder(&self, cluster: &ManagedCluster) -> Result<PathBuf> {
         let uid = cluster.properties().resource_uid().context("the cluster has no resourceUID")?;
-        Ok(self.session.folder.join("clusters").join(uid))
+        Ok(self.session.folder.join(if self.is_remote() { REMOTE_CONTEXTS } else { "clusters" }).join(uid))
     }
 }
 

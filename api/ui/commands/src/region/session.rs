@@ -22,6 +22,7 @@ use super::client::{CONNECTION, RegionClient};
 use super::documents::{ManagedCluster, ResourceList};
 use super::process::{self, POLL_INTERVAL, StartLock, TIMEOUT};
 use super::remedy::cloud_command;
+use super::remote::is_remote;
 
 /// Flag of `kelson cloud` for a region that a command has started.
 pub const ON_DEMAND_FLAG: &str = "on-demand";
@@ -70,6 +71,11 @@ impl RegionSession {
         let locked = lock_directory(folder, start);
         let named = || format!("cannot use data dir {} (change it with --data-dir)", folder.display());
         let Some(directory) = locked.with_context(named)? else { return Ok(None) };
+        if is_remote(folder) {
+            let client = RegionClient::connect(folder).await?;
+            return Ok(Some(RegionSession { client, folder: folder.into(), directory }));
+        }
+
         let marker = folder.join(MARKER);
         let client = match running(folder).await? {
             Some(client) => client,
@@ -89,6 +95,10 @@ impl RegionSession {
 
     /// The message for a request that the running region is too old for.
     pub fn earlier_release(&self) -> String {
+        if self.client.is_remote() {
+            return "the remote region does not offer this; use a region on this machine, with another --data-dir"
+                .into();
+        }
         format!("the region is of an earlier release; end it with `{}`", cloud_command(&self.folder, "--stop"))
     }
 
@@ -97,7 +107,8 @@ impl RegionSession {
     /// # Errors
     /// If it does not end, or its files cannot be deleted.
     pub async fn close(self) -> Result<()> {
-        if !self.folder.join(MARKER).exists() || !is_last_user(&self.directory) || !is_empty(&self.client).await? {
+        let is_on_demand = !self.client.is_remote() && self.folder.join(MARKER).exists();
+        if !is_on_demand || !is_last_user(&self.directory) || !is_empty(&self.client).await? {
             return Ok(());
         }
         drop(self.client);

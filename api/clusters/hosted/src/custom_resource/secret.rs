@@ -1,0 +1,77 @@
+//! The Secret with the kubeconfig of a resource. The garbage collector deletes it with its owner.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, ensure};
+use http::Method;
+use kelson_commands::region::RegionClient;
+use kelson_objects::azure::CredentialResults;
+use kelson_objects::{Object, null_default};
+use kelson_wire::kube::{Client, Gvr, ObjectMeta, PatchKind};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+use super::cluster::ManagedCluster;
+use super::resource::{HOSTED_CLUSTERS, HostedCluster};
+
+/// As in Cluster API, whose Secrets Flux reads.
+const KEY: &str = "value";
+
+#[derive(Deserialize)]
+struct StoredSecret {
+    metadata: ObjectMeta,
+    #[serde(default, deserialize_with = "null_default")]
+    data: BTreeMap<String, String>,
+}
+
+pub(super) fn name(resource: &HostedCluster) -> String {
+    format!("{}-kubeconfig", resource.metadata.name)
+}
+
+/// Writes the present kubeconfig, unless the Secret has it or is not the resource's.
+pub(super) async fn publish(client: &Client, region: &RegionClient, resource: &HostedCluster) -> Result<()> {
+    let kubeconfig = kubeconfig(region, resource).await?;
+    let name = name(resource);
+    let owner = &resource.metadata;
+    let stored = match client.get::<StoredSecret>(&Gvr::SECRETS, &owner.namespace, &name).await {
+        Err(error) if error.is_not_found() => return create(client, resource, &kubeconfig).await,
+        stored => stored?,
+    };
+
+    let is_own = stored.metadata.controller().is_some_and(|controller| controller.uid == *owner.uid);
+    ensure!(is_own, "the Secret {name} does not belong to this resource: delete it, or use another name");
+    if stored.data.get(KEY) != Some(&kubeconfig) {
+        let patch =
+            json!({"metadata": {"resourceVersion": stored.metadata.resource_version}, "data": {KEY: kubeconfig}});
+        client.patch::<IgnoredAny>(&Gvr::SECRETS, &owner.namespace, &name, "", PatchKind::Merge, &patch).await?;
+    }
+    Ok(())
+}
+
+/// In base64.
+async fn kubeconfig(region: &RegionClient, resource: &HostedCluster) -> Result<String> {
+    let path = resource.cluster_path();
+    let listed = region.call(Method::POST, &format!("{path}/listClusterUserCredential"), None).await?;
+    // That request takes no precondition.
+    let cluster: ManagedCluster = serde_json::from_value(region.call(Method::GET, &path, None).await?)?;
+    ensure!(resource.owns(&cluster), "another client has replaced the cluster");
+
+    let encoded = CredentialResults::of(&listed).kubeconfigs()[0].value();
+    encoded.map(String::from).context("the region returned no kubeconfig")
+}
+
+async fn create(client: &Client, resource: &HostedCluster, kubeconfig: &str) -> Result<()> {
+    let owner = &resource.metadata;
+    let reference = json!({
+        "apiVersion": HOSTED_CLUSTERS.api_version(), "kind": HOSTED_CLUSTERS.kind,
+        "name": owner.name, "uid": owner.uid, "controller": true,
+    });
+    let secret = json!({
+        "apiVersion": "v1", "kind": "Secret",
+        "metadata": {"name": name(resource), "ownerReferences": [reference]},
+        "data": {KEY: kubeconfig},
+    });
+    client.create::<IgnoredAny>(&Gvr::SECRETS, &owner.namespace, &secret).await?;
+    Ok(())
+}

@@ -77,6 +77,15 @@ pub enum Command {
     /// The VMs of a managed cluster: started by the region.
     #[command(hide = true)]
     CloudNodes(crate::cloud::Nodes),
+    /// A replica of a region on Kubernetes: started by its chart.
+    #[command(hide = true)]
+    CloudRegion,
+    /// The address of such a region and its clusters: started by the chart.
+    #[command(hide = true)]
+    CloudRouter,
+    /// The pod of a control plane's member: started by such a region.
+    #[command(hide = true)]
+    CloudMember,
     /// Add other machines to the pools of managed clusters.
     #[command(subcommand)]
     Vm(crate::vm::VmCommand),

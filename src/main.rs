@@ -77,6 +77,10 @@ fn main() -> ExitCode {
         // Test suites start many processes that hold little.
         kelson_allocator::use_small_pages();
     }
+    if arguments.last().is_some_and(|last| last == "cloud-member") {
+        // A host has many idle control planes. They inherit this from their agents.
+        kelson_allocator::use_small_pages();
+    }
     match name {
         Some("etcd") => return kelson_store::main(&program, &arguments, kelson_allocator::use_small_pages),
         Some("kube-apiserver") => {
@@ -193,8 +197,11 @@ fn start(cli: Cli) -> Result<()> {
             Command::Cluster(options) => cloud::cluster(options).await,
             Command::CloudControlPlane => kelson_host::processes::control_plane::run().await,
             Command::CloudNodes(options) => cloud::nodes(options).await,
+            Command::CloudRegion => cloud::hosted::run().await,
+            Command::CloudRouter => kelson_hosted::router::run().await,
+            Command::CloudMember => kelson_hosted::agent::run().await,
             Command::Vm(command) => vm::run(command).await,
-            Command::Logs(options) => logs::run(&options),
+            Command::Logs(options) => logs::run(&options).await,
             Command::Portal(command) => portal::run(command).await,
             Command::Stack(options) => stack::run(options).await,
             Command::Adopt(flags) => adopt::run(flags).await,

@@ -132,8 +132,23 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-clusters", &["kelson-common", "kelson-wire", "kelson-tables", "kelson-scheduler"]),
     ("kelson-managed", &["kelson-common", "kelson-wire", "kelson-kql", "kelson-compose", "kelson-clusters"]),
     (
+        "kelson-hosted",
+        &[
+            "kelson-backup",
+            "kelson-clusters",
+            "kelson-commands",
+            "kelson-common",
+            "kelson-host",
+            "kelson-kube",
+            "kelson-process",
+            "kelson-wire",
+        ],
+    ),
+    (
         "kelson-host",
         &[
+            "kelson-addons",
+            "kelson-server",
             "kelson-common",
             "kelson-bugfinder",
             "kelson-clusters",
@@ -238,6 +253,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kelson-compose",
             "kelson-kubectl",
             "kelson-host",
+            "kelson-hosted",
         ],
     ),
     (
@@ -280,6 +296,7 @@ const CONFINED: &[(&str, &[&str])] = &[
             "kelson-snapshot",
             "kelson-node",
             "kelson-host",
+            "kelson-hosted",
             "kelson-vm",
             "kelson-client",
             "kelson-commands",

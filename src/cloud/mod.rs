@@ -8,6 +8,7 @@ mod data_dir;
 mod documents;
 mod exec;
 mod health;
+pub mod hosted;
 mod images;
 mod names;
 mod simulate;
@@ -35,7 +36,7 @@ use kelson_managed::test_cluster::PROFILE_FOLDER;
 use kelson_process::folder::Folder;
 use kelson_process::{listen, shutdown};
 use kelson_raft::{Config, Data, Node};
-use kelson_region::{SecretsStore, environment, remote};
+use kelson_region::{NoSecretsStore, SecretsStore, environment, remote};
 
 use crate::portal;
 use crate::portal::PortalListen;
@@ -122,10 +123,16 @@ pub struct Nodes {
     /// Range of pod addresses.
     #[arg(long, value_name = "CIDR")]
     pub pod_cidr: String,
+    /// The cluster belongs to a region on Kubernetes.
+    #[arg(long)]
+    in_pod: bool,
 }
 
 /// `kelson cloud-nodes`.
 pub async fn nodes(options: Nodes) -> Result<()> {
+    if options.in_pod {
+        return nodes::run_in_pod(&options.folder, options.region, &options.pod_cidr, NoSecretsStore).await;
+    }
     nodes::run(&options.folder, options.region, &options.pod_cidr, SecretsStore(options.folder.clone())).await
 }
 

@@ -179,8 +179,19 @@ impl Region {
             let removed = removed.unwrap_or_else(|error| Err(error.into()));
             removed.map_err(|error| ArmError::internal(format!("The logs {key} cannot be deleted: {error}.")))?;
         }
+        if self.clusters.list("").iter().all(|(_, cluster)| cluster.uid != feed.cluster) {
+            self.discard_logs(&feed.cluster, Some(key)).await?;
+        }
         // A new setting may have continued the feed meanwhile.
         self.log_feeds.change(key, |record| Ok(record.take_if(|present| *present == *feed))).await.map(drop)
+    }
+
+    /// Deletes the logs of a deleted cluster, unless another feed than the `expired` one still reads them.
+    pub(crate) async fn discard_logs(&self, uid: &str, expired: Option<&str>) -> ArmResult<()> {
+        if self.log_feeds.list("").iter().any(|(key, feed)| feed.cluster == uid && Some(key.as_str()) != expired) {
+            return Ok(());
+        }
+        self.logs.discard(uid).await.map_err(|error| ArmError::internal(format!("Logs cannot be deleted: {error}.")))
     }
 
     async fn archive_before_deletion(&self, feeds: &[(String, Arc<Feed>)]) -> ArmResult<()> {

@@ -26,14 +26,18 @@ pub(crate) const FILES: [&str; 4] = [CONNECTION, SECRET, TERRAFORM, SCRIPT];
 /// # Errors
 /// If they cannot be written.
 pub fn write(folder: &Path, url: &str, identity: &Identity) -> Result<()> {
-    let connection = Connection {
+    write_connection(folder, &connection(url, identity))
+}
+
+/// That of the region's owner.
+pub fn connection(url: &str, identity: &Identity) -> Connection {
+    Connection {
         url: url.into(),
         tenant: identity.tenant.clone(),
         subscription: identity.subscription.clone(),
         client_id: identity.client_id.clone(),
         secret: identity.secret.clone(),
-    };
-    write_connection(folder, &connection)
+    }
 }
 
 pub(crate) fn write_connection(folder: &Path, connection: &Connection) -> Result<()> {

@@ -20,4 +20,4 @@ mod secrets_store;
 
 pub use az_extension::install_az_extension;
 pub use prices::ListPrices;
-pub use secrets_store::{MountedSecrets, SecretsStore, mount_secrets};
+pub use secrets_store::{MountedSecrets, NoSecretsStore, SecretsStore, mount_secrets};

@@ -61,3 +61,17 @@ impl InlineDriver for SecretsStore {
         mounted.map(|MountedSecrets { files, refresh }| VolumeFiles { files, refresh }).map_err(|why| why.to_string())
     }
 }
+
+/// That driver in a tenant's pod, which must not have the credentials of the region's owner.
+pub struct NoSecretsStore;
+
+#[async_trait::async_trait]
+impl InlineDriver for NoSecretsStore {
+    fn name(&self) -> &str {
+        SECRETS_STORE_DRIVER
+    }
+
+    async fn publish(&self, _volume: &InlineVolume) -> Result<VolumeFiles, String> {
+        Err("a region on Kubernetes mounts no Key Vault volumes; use a Secret, or a local region".into())
+    }
+}

@@ -23,7 +23,7 @@
 //! | [`node_programs`], [`downloads`] | the choice of the programs of real nodes; their download and cache |
 //! | [`sudo`] | root for the commands of a user with real nodes |
 //! | [`files`], [`logs`] | the kubeconfigs and logs in the folder of a cluster |
-//! | [`processes`] | the programs of a member and of the simulated nodes |
+//! | [`processes`], [`service`] | the programs of a member and of the simulated nodes; their restarts |
 
 pub mod backup;
 pub mod balancer;
@@ -47,9 +47,10 @@ pub mod processes;
 mod region_folder;
 mod rotation;
 mod scratch;
+pub mod service;
 pub mod stores;
 pub mod sudo;
 pub mod upgrade_check;
 
-pub use machine::Machine;
+pub use machine::{Machine, verify_backup};
 pub use region_folder::{check_records, default_region_folder};

@@ -50,6 +50,13 @@ async fn collect_always(client: Client, folder: &Path, id: String, objects: Dema
     }
 }
 
+/// Stores the lines that the collector had not read when the processes of a cluster ended.
+pub fn collect_rest(folder: &Path, id: String) -> Result<()> {
+    let cluster = Cluster { name: cluster_name(&id).into(), id };
+    let sources = Sources { cluster, files: log_files(folder), objects: Demand::on_request() };
+    Ok(collector::collect_rest(&folder.join(LOG_STORE), &sources)?)
+}
+
 /// The name in the id of a cluster.
 pub fn cluster_name(id: &str) -> &str {
     id.rsplit('/').next().unwrap_or_default()

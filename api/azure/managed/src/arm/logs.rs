@@ -23,6 +23,7 @@ static QUERIES: Semaphore = Semaphore::const_new(2);
 
 /// The logs of one cluster that a query reads.
 struct Part {
+    uid: String,
     folder: PathBuf,
     resource_id: String,
     /// `None` for all of them.
@@ -97,7 +98,13 @@ fn parts(region: &Region, caller: &Caller, workspace: &str) -> ArmResult<Vec<Par
     let mut parts = Vec::new();
     for (_, feed) in region.log_feeds.list(&format!("{workspace}/")) {
         let resource_id = feed.resource_id.clone();
-        parts.extend(region.feed_folder(&feed).map(|folder| Part { folder, resource_id, feed: Some(feed), range }));
+        parts.extend(region.feed_folder(&feed).map(|folder| Part {
+            uid: feed.cluster.clone(),
+            folder,
+            resource_id,
+            feed: Some(feed),
+            range,
+        }));
     }
     Ok(parts)
 }
@@ -120,7 +127,7 @@ fn parts_of_clusters(region: &Region, caller: &Caller, workspace: &str) -> ArmRe
     let readable = chosen.into_iter().filter(|cluster| may_read(cluster).is_ok());
     let parts = readable.filter_map(|cluster| {
         let folder = region.logs.log_folder(&cluster.uid)?;
-        Some(Part { folder, resource_id: cluster.id(), feed: None, range: TimeRange::ALL })
+        Some(Part { uid: cluster.uid.clone(), folder, resource_id: cluster.id(), feed: None, range: TimeRange::ALL })
     });
     Ok(parts.collect())
 }
@@ -133,6 +140,9 @@ pub async fn query(region: &Arc<Region>, request: &Request, workspace: &str) -> 
     let _place = QUERIES.acquire().await.map_err(|error| ArmError::internal(error.to_string()))?;
     let mut problems = Vec::new();
     for part in &parts {
+        if let Err(error) = region.logs.fetch(&part.uid).await {
+            problems.push(format!("The logs of a cluster cannot be fetched: {error}."));
+        }
         if let Some(feed) = &part.feed
             && let Err(error) = region.update_archive(feed).await
         {

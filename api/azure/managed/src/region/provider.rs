@@ -44,7 +44,9 @@ impl Provider<Cluster> for Region {
             ipv6: cluster.ipv6_ranges(),
             members: cluster.members(),
             issuer: cluster.issuer().map(String::from),
-            reviews: self.has_entra(cluster).then(|| self.review_service(cluster)).transpose()?,
+            reviews: (self.has_entra(cluster) || !cluster.has_rbac())
+                .then(|| self.review_service(cluster))
+                .transpose()?,
             rotations: cluster.rotations,
         })
     }
@@ -186,6 +188,7 @@ impl Provider<Cluster> for Region {
     }
 
     async fn delete_resources_of(&self, cluster: &Cluster) -> ArmResult<()> {
+        self.discard_logs(&cluster.uid, None).await?;
         self.inherited_tags.delete(&cluster.uid).await?;
         self.delete_resources(&format!("{}/", cluster.id().to_lowercase())).await?;
         self.reconcile_private_access(&Cluster { deleting: true, ..cluster.clone() }).await?;

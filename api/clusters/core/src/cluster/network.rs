@@ -29,6 +29,11 @@ impl AuthorizedRanges {
         AuthorizedRanges(ranges)
     }
 
+    /// What [`AuthorizedRanges::new`] was given.
+    pub fn list(&self) -> Option<&[Ipv4Net]> {
+        self.0.as_deref()
+    }
+
     /// Whether every address is allowed, because no range is set.
     pub fn is_open(&self) -> bool {
         self.0.is_none()

@@ -14,6 +14,7 @@ pub mod tables;
 use std::path::PathBuf;
 
 use collector::Content;
+use futures_util::future::BoxFuture;
 
 pub use record::Record;
 pub use store::{CLUSTER_FILE, LogStore, LogStoreError, Retention};
@@ -31,4 +32,14 @@ pub trait LogFolders: Send + Sync {
 
     /// Where workspaces keep their logs. Without it, they have only what [`LogFolders::log_folder`] still has.
     fn workspaces_folder(&self) -> Option<PathBuf>;
+
+    /// Brings [`LogFolders::log_folder`] up to date before a query, if the logs are kept elsewhere.
+    fn fetch<'a>(&'a self, _uid: &'a str) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    /// Deletes the logs that have outlasted a deleted cluster. No workspace has rows of them.
+    fn discard<'a>(&'a self, _uid: &'a str) -> BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(async { Ok(()) })
+    }
 }

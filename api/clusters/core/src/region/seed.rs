@@ -48,9 +48,15 @@ impl<C: Stored> Fleet<C> {
             }
             Seed::Upload(_) => {}
         }
+        // A host may open the cluster's address for this, so it must know the authorized ranges.
+        self.prepare_host(&cluster)?;
         match self.backup_host()?.seed(cluster.uid(), seed, min_revision).await {
             Ok(()) => self.change_cluster(key, |cluster| cluster.extensions_mut().is_seeded = true).await,
             Err(error) if matches!(seed, Seed::Restore(_)) => {
+                // An attempt before a crash may have got further than this one.
+                if self.backup_host()?.can_abandon_restore(cluster.uid()) {
+                    self.backup_host()?.abandon_restore(cluster.uid()).await.map_err(host_failed)?;
+                }
                 self.end_restore(key).await?;
                 Err(ClusterError::conflict("RestoreFailed", format!("The backup cannot be used: {error}.")))
             }

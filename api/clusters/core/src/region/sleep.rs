@@ -83,16 +83,20 @@ impl<C: Stored> Fleet<C> {
         let mut transitions = JoinSet::new();
         let mut changing = HashSet::<String>::new();
         let mut tried = HashMap::<String, Instant>::new();
+        let mut last_turn = HashMap::<String, Instant>::new();
         loop {
+            last_turn.retain(|key, _| self.clusters.get(key).is_some());
             tried.retain(|_, at| at.elapsed() < RETRY);
             let clusters = self.clusters.list("").into_iter().filter(|(key, _)| !changing.contains(key));
             let mut wanted: Vec<_> = clusters.filter_map(|(key, cluster)| Some((due(host, &*cluster)?, key))).collect();
             wanted.retain(|(transition, key)| !matches!(transition, Transition::Sleep(_)) || !tried.contains_key(key));
-            wanted.sort();
+            // Clusters that keep failing to wake must not take every turn.
+            wanted.sort_by_cached_key(|(transition, key)| (*transition, last_turn.get(key).copied()));
             for (transition, key) in wanted.into_iter().take(MAX_TRANSITIONS.saturating_sub(transitions.len())) {
                 if let Transition::Sleep(_) = transition {
                     tried.insert(key.clone(), Instant::now());
                 }
+                last_turn.insert(key.clone(), Instant::now());
                 changing.insert(key.clone());
                 transitions.spawn(self.clone().transition(key).boxed());
             }

@@ -13,6 +13,7 @@ use futures_util::future::try_join_all;
 use kelson_clusters::backup::{Backup, Micros, RestorePoint, micros};
 use kelson_common::file::unless_absent;
 use kelson_common::sort;
+use kelson_raft::DataImport;
 use kelson_wire::store::{Store, Written};
 use serde::{Deserialize, Serialize};
 
@@ -62,6 +63,12 @@ impl StagedSeed {
             RestorePoint::Backup(_) => self.take(archive, backup, None),
             RestorePoint::Time(time) => self.take(archive, backup, Some(*time)),
         }
+    }
+
+    /// The same, and reads all values. A start does not read those in segments, so it would not find their damage.
+    pub fn take_checked_backup(&self, archive: &Archive, point: &RestorePoint) -> Result<()> {
+        self.take_backup(archive, point)?;
+        Ok(DataImport::check_checkpoint(&self.checkpoint())?)
     }
 
     /// Takes the last state that a backup covers, which needs all of its files.

@@ -4,7 +4,6 @@ use anyhow::{Context, Result, anyhow};
 use kelson_clusters::backup::{Backup, BackupPolicy, RestorePoint, Seed, UploadPart};
 use kelson_clusters::region::{BackupHost, Host, HostError, async_trait};
 use kelson_common::failpoint;
-use kelson_raft::DataImport;
 
 use super::{Machine, Processes, failed};
 use crate::backup::{Archive, MemberRequest, PendingSeed, SeedOptions, StagedSeed, Uploads, blocking};
@@ -53,12 +52,7 @@ impl Machine {
             return taken.map(drop).context("the control plane of the source does not run");
         };
         let archive = self.archive(source);
-        blocking(move || {
-            staged.take_backup(&archive, &point)?;
-            // A start does not read the values in segments, so it would not find their damage.
-            Ok(DataImport::check_checkpoint(&staged.checkpoint())?)
-        })
-        .await
+        blocking(move || staged.take_checked_backup(&archive, &point)).await
     }
 
     async fn plant(&self, uid: &str, seed: &Seed, min_revision: i64) -> Result<()> {

@@ -13,12 +13,12 @@ use kelson_clusters::test_cluster::TestProfile;
 use kelson_common::failpoint;
 use kelson_wire::kube::Kubeconfig;
 
-use super::service::Service;
 use crate::balancer::{Balancer, LiveRanges};
 use crate::files::{INTERNAL_KUBECONFIG, NODES_KUBECONFIG, secret_file};
 use crate::member_list::{Member, MemberList};
 use crate::processes::control_plane::{self, Settings};
 use crate::processes::orphans;
+use crate::service::Service;
 use crate::stores::Stores;
 
 /// The administrator's credentials.

@@ -4,7 +4,6 @@ mod backups;
 mod clocks;
 mod members;
 mod restore;
-mod service;
 mod sleep;
 mod test_clusters;
 
@@ -13,7 +12,6 @@ use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 use anyhow::Result;
 use kelson_clusters::cluster::AuthorizedRanges;
@@ -27,20 +25,21 @@ use kelson_clusters::test_cluster::TestProfile;
 use kelson_common::cidr::Ipv4Net;
 use kelson_common::file::unless_absent;
 use kelson_vm::{Supervisors, VmImage};
-use kelson_wire::kube::{Kubeconfig, timestamp};
+use kelson_wire::kube::Kubeconfig;
 use parking_lot::Mutex;
 use rustix::fs::statvfs;
 use tokio::sync::watch;
 
 use self::members::{Credentials, Members};
-use self::service::Service;
+pub use self::restore::verify_backup;
 use crate::clients::Clients;
-use crate::files::{INTERNAL_KUBECONFIG, LOG_STORE, REGION_LOG, log_files, open_log};
+use crate::files::{INTERNAL_KUBECONFIG, LOG_STORE, REGION_LOG, log_files, open_log, region_line};
 use crate::kubectl;
 use crate::member_list::MemberList;
 use crate::node_start::NodeStart;
 use crate::ports::Ports;
 use crate::rotation::StagedRotation;
+use crate::service::Service;
 
 /// Free disk space that a new cluster needs, in bytes. The region's own store stops when it cannot write.
 const ROOM: u64 = 64 << 20;
@@ -299,9 +298,7 @@ impl Host for Machine {
     }
 
     fn log(&self, uid: &str, component: &str, line: &str) {
-        let time = timestamp::format_micro(SystemTime::now());
-        // One line, whatever the text is.
-        let line = format!("{time}  INFO {component}: {}\n", line.replace('\n', " "));
+        let line = region_line(component, line);
         let written =
             open_log(&self.folder(uid).join(REGION_LOG)).and_then(|mut file| Ok(file.write_all(line.as_bytes())?));
         if let Err(error) = written {

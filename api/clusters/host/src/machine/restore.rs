@@ -11,7 +11,7 @@ use kelson_etcd::LocalStore;
 use kelson_raft::{Config, Data, DataImport, Node};
 
 use super::Machine;
-use crate::backup::{PendingSeed, SeedOptions, StagedSeed, blocking};
+use crate::backup::{Archive, PendingSeed, SeedOptions, StagedSeed, blocking};
 use crate::member_list::Member;
 use crate::scratch::ScratchFolder;
 use crate::stores::Stores;
@@ -41,6 +41,12 @@ async fn build_store(scratch: &ScratchFolder, name: &str, min_revision: i64, tak
     applied.map(|()| data)
 }
 
+/// Restores all of a backup in the folder `scratch`, and deletes that.
+pub async fn verify_backup(scratch: PathBuf, archive: Archive, backup: Backup) -> Result<()> {
+    let take = move |staged: &StagedSeed| staged.take_whole_backup(&archive, &backup);
+    build_store(&ScratchFolder::create(scratch)?, "verification", 0, Box::new(take)).await.map(drop)
+}
+
 impl Machine {
     /// Stops a cluster, and gives it a new first member with this state. After an error it has its earlier members.
     pub(super) async fn restore(&self, uid: &str, point: RestorePoint, min_revision: i64) -> Result<()> {
@@ -62,14 +68,10 @@ impl Machine {
         replaced.map(drop)
     }
 
-    /// Restores all of a backup, and deletes the result.
     pub(super) async fn verify(&self, uid: &str, backup: Backup) -> Result<()> {
         let _turn = self.verification.lock().await;
         self.check_room()?;
-        let archive = self.archive(uid);
-        let scratch = ScratchFolder::create(self.folder.with_file_name("verification"))?;
-        let take = move |staged: &StagedSeed| staged.take_whole_backup(&archive, &backup);
-        build_store(&scratch, "verification", 0, Box::new(take)).await.map(drop)
+        verify_backup(self.folder.with_file_name("verification"), self.archive(uid), backup).await
     }
 
     /// Fails if a cluster that has run has lost its store, with the command that restores its latest state.

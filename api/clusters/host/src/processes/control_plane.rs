@@ -188,7 +188,7 @@ fn advertised(has_real_vms: bool) -> IpAddr {
 }
 
 /// The range of a cluster's Services.
-pub fn services(wanted: &ControlPlane) -> Result<Range> {
+pub(crate) fn services(wanted: &ControlPlane) -> Result<Range> {
     range(&wanted.service_cidr).with_context(|| format!("range of Services {:?}", wanted.service_cidr))
 }
 
@@ -197,7 +197,7 @@ pub fn services(wanted: &ControlPlane) -> Result<Range> {
 ///
 /// # Errors
 /// If the folder cannot be written to.
-pub async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile) -> Result<()> {
+pub(crate) async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile) -> Result<()> {
     let folder = folder.to_owned();
     let port = wanted.address.port;
     let services = services(wanted)?;
@@ -206,7 +206,7 @@ pub async fn prepare(folder: &Path, wanted: &ControlPlane, profile: &TestProfile
     tokio::task::spawn_blocking(move || write_keys(&folder, port, services, advertised, names)).await?
 }
 
-/// [`prepare`] for a member with a folder of its own, which has the cluster's CAs and signing keys. It also writes the
+/// `prepare` for a member with a folder of its own, which has the cluster's CAs and signing keys. It also writes the
 /// kubeconfig of the simulated nodes.
 ///
 /// # Errors

@@ -69,11 +69,19 @@ impl Service {
         self.send(line, true).await
     }
 
+    /// Like [`Service::configure`], but returns at once.
+    pub async fn begin(&self, line: String) -> Result<()> {
+        self.enqueue(line, false).await.map(drop)
+    }
+
     async fn send(&self, line: String, is_request: bool) -> Result<String> {
+        self.enqueue(line, is_request).await?.await.context("the process is being stopped")?
+    }
+
+    async fn enqueue(&self, line: String, is_request: bool) -> Result<oneshot::Receiver<Result<String>>> {
         let (taken, result) = oneshot::channel();
         let sent = self.settings.send(Settings { line, is_request, taken }).await;
-        sent.map_err(|_| anyhow!("the process is being stopped"))?;
-        result.await.context("the process is being stopped")?
+        sent.map(|()| result).map_err(|_| anyhow!("the process is being stopped"))
     }
 
     /// Kills the process, and returns when it has ended: its files can be deleted then.
@@ -217,7 +225,7 @@ fn start(arguments: &[String], log: &Path) -> Result<Process> {
 }
 
 /// The last that a process logged.
-fn last_line(log: &Path) -> String {
+pub fn last_line(log: &Path) -> String {
     let text = std::fs::read_to_string(log).unwrap_or_default();
     let line = text.lines().rfind(|line| !line.trim().is_empty()).unwrap_or("it logged nothing");
     line.strip_prefix("kelson: ").unwrap_or(line).to_owned()

@@ -1,0 +1,66 @@
+{{/* Names and labels are fixed, because the programs know them. So Helm refuses a second release in a namespace. */}}
+{{- define "kelson.labels" -}}
+{app.kubernetes.io/part-of: kelson-region, app.kubernetes.io/component: {{ . }}}
+{{- end }}
+
+{{- define "kelson.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- end }}
+
+{{/* The Deployment of a component up to the variables of its container. It takes the root and the component's name. */}}
+{{- define "kelson.deployment" }}
+{{- $root := first . }}
+{{- $name := last . }}
+{{- $values := index $root.Values $name -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kelson-{{ $name }}
+  namespace: {{ $root.Release.Namespace | quote }}
+  labels: {{ include "kelson.labels" $name }}
+spec:
+  replicas: {{ $values.replicas }}
+  selector:
+    matchLabels: {{ include "kelson.labels" $name }}
+  template:
+    metadata:
+      labels: {{ include "kelson.labels" $name }}
+    spec:
+      serviceAccountName: kelson-{{ $name }}
+      enableServiceLinks: false
+      imagePullSecrets: {{ toJson $root.Values.imagePullSecrets }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: DoNotSchedule
+        nodeTaintsPolicy: Honor
+        matchLabelKeys: [pod-template-hash]
+        labelSelector:
+          matchLabels: {{ include "kelson.labels" $name }}
+      volumes:
+      - {name: data, emptyDir: {}}
+      - {name: tmp, emptyDir: {}}
+      containers:
+      - name: {{ $name }}
+        image: {{ include "kelson.image" $root | quote }}
+        imagePullPolicy: {{ $root.Values.image.pullPolicy }}
+        command: [kelson, cloud-{{ $name }}]
+        terminationMessagePolicy: FallbackToLogsOnError
+        resources: {{ toJson $values.resources }}
+        securityContext:
+          allowPrivilegeEscalation: false
+          readOnlyRootFilesystem: true
+          capabilities: {drop: [ALL]}
+        volumeMounts:
+        - {name: data, mountPath: /var/lib/kelson}
+        - {name: tmp, mountPath: /tmp}
+        env:
+        - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- end }}

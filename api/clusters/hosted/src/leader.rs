@@ -1,0 +1,143 @@
+//! The replica of the region that holds the Lease. The others wait, and have no state.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use futures_util::FutureExt;
+use kelson_commands::region::{CONNECTION, RemoteConnection};
+use kelson_common::tasks::Tasks;
+use kelson_kube::pki::{Authority, Identity};
+use kelson_wire::kube::Gvr;
+use kelson_wire::kube::election::LeaderElector;
+use kelson_wire::store::Store;
+use serde_json::json;
+use tokio::net::TcpListener;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{self, ChartValues};
+use crate::custom_resource;
+use crate::encoding::{Base64, random_secret};
+pub use crate::host::KubernetesHost;
+use crate::host::cluster::Environment;
+use crate::names::{self, CLUSTER_LABEL, DATA_DIR};
+use crate::namespace::HostNamespace;
+use crate::records::SecretStore;
+use crate::router::directory::Directory;
+use crate::router::{Clients, Router};
+pub use crate::rpc::listen;
+use crate::spec::KeyFiles;
+use crate::tree::FileTree;
+
+/// The Secret with the region's CA and the key of its files in S3.
+const KEYS_SECRET: &str = "kelson-keys";
+const CONNECTION_SECRET: &str = "kelson-connection";
+
+/// What a region needs of its pod. Its tasks end when it is dropped.
+pub struct Leader {
+    pub host: Arc<KubernetesHost>,
+    pub records: Arc<dyn Store>,
+    /// The certificate of the API and of the portal, and its CA.
+    pub identity: Identity,
+    pub authority: String,
+    pub tasks: Tasks,
+    environment: Arc<Environment>,
+}
+
+/// Waits for the Lease, and runs `serve` for as long as this pod has it. The process must end afterwards.
+pub async fn lead<F>(stop: CancellationToken, serve: impl FnOnce(Leader) -> F) -> Result<()>
+where
+    F: Future<Output = Result<()>>,
+{
+    let values = ChartValues::from_environment()?;
+    let namespace = HostNamespace::of_pod()?;
+    // An earlier container of this pod may have left copies of stores and logs.
+    FileTree(Path::new(DATA_DIR).join("logs")).remove()?;
+    for entry in std::fs::read_dir(std::env::temp_dir())? {
+        let _ = std::fs::remove_dir_all(entry?.path());
+    }
+
+    let elector = LeaderElector::new(namespace.client.clone(), names::LEASE, &config::variable("POD_NAME")?);
+    let elector = elector.in_namespace(&namespace.name);
+    let work = async { serve(Leader::open(namespace, values).await?).await };
+    elector.lead(stop, |lost| lost.run_until_cancelled_owned(work).map(|ended| ended.unwrap_or(Ok(())))).await
+}
+
+/// The files of the CA, and the key for S3.
+async fn load_keys(namespace: &HostNamespace) -> Result<(KeyFiles, String)> {
+    if let Some(secret) = namespace.secret(KEYS_SECRET).await? {
+        let files = serde_json::from_slice(secret.value("pki.json")).ok();
+        let key = String::from_utf8(secret.value("storage-key").into()).ok().filter(|key| !key.is_empty());
+        return files.zip(key).with_context(|| format!("the Secret {KEYS_SECRET} is damaged; restore it"));
+    }
+    ensure!(
+        namespace.secrets(CLUSTER_LABEL.into()).await?.is_empty(),
+        "there are clusters, but the Secret {KEYS_SECRET} with the key of their backups is missing; restore it"
+    );
+    let files = KeyFiles::default().completed(|_| Ok(()))?;
+    let key = random_secret();
+    let data = json!({"pki.json": Base64(serde_json::to_vec(&files)?), "storage-key": Base64(key.clone().into())});
+    namespace.put_secret(KEYS_SECRET, 0, json!({}), data).await?;
+    Ok((files, key))
+}
+
+impl Leader {
+    async fn open(namespace: HostNamespace, values: ChartValues) -> Result<Leader> {
+        let (files, storage_key) = load_keys(&namespace).await?;
+        let pki = FileTree(Path::new(DATA_DIR).join("pki"));
+        pki.remove()?;
+        files.write(&pki.0)?;
+        let authority = Authority::open(&pki.0)?;
+        let hosts = [values.host(names::REGION), values.host(names::PORTAL)];
+        let identity = authority.server(&[&hosts[0], &hosts[1]], Ipv4Addr::LOCALHOST.into())?;
+        let authority = authority.certificate().to_owned();
+
+        let mut tasks = Tasks::default();
+        let directory = Directory::new(namespace.clone());
+        tasks.start("watches", directory.clone().run().map(anyhow::Ok));
+        directory.wait_synced().await;
+        // The region reaches clusters through a router of its own, so that its connections keep none of them awake.
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let own_router = format!("https://{}", listener.local_addr()?);
+        tasks.start("router", Router::new(directory.clone()).serve(listener, Clients::Region).map(anyhow::Ok));
+
+        let webhook_address = namespace.service_address(names::WEBHOOK_SERVICE).await?;
+        let records = Arc::new(SecretStore(namespace.clone()));
+        let environment = Arc::new(Environment { namespace, values, directory, webhook_address, storage_key });
+        let bucket = environment.bucket(names::REGION).context("storage.url")?;
+        // A new region refuses a bucket that does not work. Later, clusters must wake also while S3 is down.
+        if environment.namespace.secret(CONNECTION_SECRET).await?.is_none() {
+            bucket.check().await.context("storage.url")?;
+        }
+        let host = Arc::new(KubernetesHost::open(environment.clone(), authority.clone(), own_router).await?);
+        tasks.start("clients", host.clone().run().map(anyhow::Ok));
+        Ok(Leader { host, records, identity, authority, tasks, environment })
+    }
+
+    /// The public URL with this first label.
+    pub fn url(&self, label: &str) -> String {
+        self.environment.values.url(label)
+    }
+
+    pub fn core_quota(&self) -> u64 {
+        self.environment.values.core_quota
+    }
+
+    /// Publishes the connection for clients, and begins to serve the custom resources. The API must listen by now.
+    pub async fn publish(&mut self, connection: &RemoteConnection) -> Result<()> {
+        let Environment { namespace, values, .. } = &*self.environment;
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": CONNECTION_SECRET},
+            "data": {CONNECTION: Base64(serde_json::to_vec_pretty(connection)?)},
+        });
+        namespace.apply(&Gvr::SECRETS, CONNECTION_SECRET, &secret).await?;
+
+        if !values.resource_namespaces.is_empty() {
+            let serving =
+                custom_resource::run(namespace.client.clone(), values.resource_namespaces.clone(), DATA_DIR.into());
+            self.tasks.start("custom resources", serving.map(anyhow::Ok));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,33 @@
+//! A Kubernetes cluster as a host of clusters. The chart in `chart/` installs the region and its router, and the region
+//! makes a StatefulSet for each control plane.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`leader`], `records` | the election of the region's leader; its keys and records, which are Secrets |
+//! | `host` | the objects, members, sleep, backups and logs of the clusters |
+//! | [`agent`] | the first process of a member's pod |
+//! | [`router`] | the one address of all clusters |
+//! | `custom_resource` | clusters as objects of the host |
+//! | `spec`, `membership` | what the region tells the agents; the choice of members, without I/O |
+//! | `tree`, `bucket` | copies of folders, between pods and in S3 |
+//! | `namespace`, `views`, `names`, `config` | the host's API, what is read of it, names and ports, the chart's values |
+//! | `encoding`, `rpc` | digests, Base64, and the calls between these programs |
+//!
+//! This crate is internal: its items can change in any release.
+
+pub mod agent;
+mod bucket;
+mod config;
+mod custom_resource;
+mod encoding;
+mod host;
+pub mod leader;
+mod membership;
+pub mod names;
+mod namespace;
+mod records;
+pub mod router;
+mod rpc;
+mod spec;
+mod tree;
+mod views;

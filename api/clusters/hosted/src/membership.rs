@@ -1,0 +1,177 @@
+//! Chooses the members of a control plane from the volumes that its pods report.
+//!
+//! A member is one store on one volume. A store that has lost its votes must not come back under its name, so an empty
+//! volume gets a new member. Only a report counts as a loss: the member of a silent pod stays.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, ensure};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PodMember {
+    /// It is never given to a second store.
+    pub name: String,
+    pub ordinal: u16,
+    /// The id of its volume.
+    pub volume: String,
+    /// Whether it has served, or has the data of a restore or a fork. It must not start empty then.
+    pub has_data: bool,
+}
+
+/// What a pod has found.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Volume {
+    /// Random, from the first start on it.
+    pub id: String,
+    /// The names of the members whose store or seed it has.
+    pub stores: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Membership {
+    /// The first one founds the store, changes its membership, and makes the backups.
+    pub members: Vec<PodMember>,
+    /// They run until the first one has removed them.
+    pub leaving: Vec<PodMember>,
+}
+
+impl PodMember {
+    /// `generation` is that of the cluster's spec, which only grows.
+    pub fn new(ordinal: u16, volume: &Volume, generation: u64) -> PodMember {
+        PodMember { name: format!("{generation}-{ordinal}"), ordinal, volume: volume.id.clone(), has_data: false }
+    }
+
+    /// Whether it can start on this volume.
+    pub fn is_on(&self, volume: &Volume) -> bool {
+        self.volume == volume.id && (!self.has_data || volume.stores.contains(&self.name))
+    }
+}
+
+impl Membership {
+    pub fn all(&self) -> impl Iterator<Item = &PodMember> {
+        self.members.iter().chain(&self.leaving)
+    }
+
+    /// The number of pods that it needs.
+    pub fn replicas(&self) -> u16 {
+        self.all().map(|member| member.ordinal + 1).max().unwrap_or(0)
+    }
+
+    /// The next step towards `wanted` members. `volumes` are those of the pods that respond, by ordinal.
+    pub fn next(&self, wanted: u16, volumes: &BTreeMap<u16, Volume>, generation: u64) -> Result<Membership> {
+        let is_lost = |member: &PodMember| volumes.get(&member.ordinal).is_some_and(|volume| !member.is_on(volume));
+        let voters = self.all().filter(|member| member.has_data).count();
+        let lost = self.all().filter(|member| member.has_data && is_lost(member)).count();
+        let is_last_lost = !self.leaving.is_empty() && self.members.iter().all(is_lost);
+        ensure!(
+            (lost == 0 || 2 * lost < voters) && !is_last_lost,
+            "{lost} of {voters} members have lost their volume. Bring it back, or restore a backup with `kelson \
+             cluster restore`"
+        );
+        if !self.leaving.is_empty() {
+            return Ok(self.clone());
+        }
+
+        let mut members = self.members.clone();
+        if voters == 0 && members.iter().any(is_lost) {
+            // The cluster has never served, and the others may have joined a store that is gone.
+            members.clear();
+        }
+        members.retain(|member| !is_lost(member));
+        kelson_common::sort::by_key(&mut members, |member| !member.has_data);
+
+        // The members that stay must respond and have the data before the others leave.
+        let has_data = |ordinal| members.iter().any(|member| member.ordinal == ordinal && member.has_data);
+        let size = if (0..wanted).all(|ordinal| volumes.contains_key(&ordinal) && has_data(ordinal)) {
+            wanted
+        } else {
+            wanted.max(self.replicas())
+        };
+        for (&ordinal, volume) in volumes.range(..size) {
+            if members.iter().all(|member| member.ordinal != ordinal) {
+                members.push(PodMember::new(ordinal, volume, generation));
+            }
+        }
+        let (members, leaving) = members.into_iter().partition(|member| member.ordinal < size);
+        Ok(Membership { members, leaving })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::{Config, RngSeed};
+
+    use super::*;
+
+    #[derive(Clone, Copy, Debug)]
+    enum Accident {
+        None,
+        Silent(u16),
+        NewVolume(u16),
+        StoreDeleted(u16),
+    }
+
+    fn accidents() -> impl Strategy<Value = Accident> {
+        prop_oneof![
+            4 => Just(Accident::None),
+            1 => (0..3u16).prop_map(Accident::Silent),
+            1 => (0..3u16).prop_map(Accident::NewVolume),
+            1 => (0..3u16).prop_map(Accident::StoreDeleted),
+        ]
+    }
+
+    proptest! {
+        #![proptest_config(Config { rng_seed: RngSeed::Fixed(1), ..Config::default() })]
+
+        #[test]
+        fn a_cluster_that_has_served_never_starts_empty(
+            steps in prop::collection::vec((accidents(), any::<bool>(), any::<bool>()), 1..20),
+        ) {
+            let empty = |id: String| Volume { id, stores: BTreeSet::new() };
+            let mut volumes: BTreeMap<u16, Volume> = (0..3).map(|at| (at, empty(format!("first-{at}")))).collect();
+            let mut membership = Membership::default();
+            let mut has_served = false;
+
+            for (generation, (accident, is_large, completes)) in (1..).zip(steps) {
+                match accident {
+                    Accident::NewVolume(at) => drop(volumes.insert(at, empty(generation.to_string()))),
+                    Accident::StoreDeleted(at) => volumes.get_mut(&at).unwrap().stores.clear(),
+                    Accident::None | Accident::Silent(_) => {}
+                }
+                let mut reported = volumes.clone();
+                reported.retain(|at, _| !matches!(accident, Accident::Silent(silent) if silent == *at));
+                let is_intact = |member: &PodMember| {
+                    let volume = &volumes[&member.ordinal];
+                    volume.id == member.volume && (!member.has_data || volume.stores.contains(&member.name))
+                };
+
+                let Ok(next) = membership.next(if is_large { 3 } else { 1 }, &reported, generation) else {
+                    prop_assert!(!membership.all().all(is_intact), "a whole cluster is refused");
+                    break;
+                };
+                prop_assert!(next.members.iter().all(|one| is_intact(one) || !reported.contains_key(&one.ordinal)));
+                if membership.leaving.is_empty() && !next.leaving.is_empty() {
+                    prop_assert!(reported.contains_key(&next.members[0].ordinal), "only a silent member stays");
+                }
+                if has_served {
+                    prop_assert!(next.members[0].has_data);
+                    for member in membership.all().filter(|member| is_intact(member)) {
+                        prop_assert!(next.all().any(|kept| kept == member), "{member:?} is dropped");
+                    }
+                }
+
+                membership = next;
+                if completes {
+                    membership.leaving.clear();
+                    for member in &mut membership.members {
+                        member.has_data = true;
+                        has_served = true;
+                        volumes.get_mut(&member.ordinal).unwrap().stores.insert(member.name.clone());
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The namespace of the host in which the region has all of its objects.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use kelson_wire::kube::{ApiError, ApplyOptions, Client, Gvr, Kubeconfig, ListParams, Reflector};
+use serde_json::{Value, json};
+
+use crate::views::{SecretView, ServiceView};
+use crate::{config, names, rpc};
+
+const MANAGER: &str = "kelson-region";
+/// Objects in one page of a list.
+const PAGE: usize = 500;
+
+#[derive(Clone)]
+pub struct HostNamespace {
+    pub client: Client,
+    pub name: String,
+}
+
+impl HostNamespace {
+    /// That of this pod, with its service account.
+    pub fn of_pod() -> Result<HostNamespace> {
+        let name = config::variable("POD_NAMESPACE")?;
+        Ok(HostNamespace { client: Client::new(Arc::new(rpc::client(&Kubeconfig::in_cluster()?)?), MANAGER), name })
+    }
+
+    /// Follows the objects that have the label of the region.
+    pub fn reflector(&self, gvr: Gvr) -> Reflector {
+        let (key, value) = names::PART_OF;
+        let params = ListParams { label_selector: format!("{key}={value}"), ..ListParams::default() };
+        Reflector { client: self.client.clone(), gvr, namespace: self.name.clone(), params }
+    }
+
+    /// The key of an object in a cache.
+    pub fn key(&self, name: &str) -> String {
+        format!("{}/{name}", self.name)
+    }
+
+    pub async fn apply(&self, gvr: &Gvr, name: &str, object: &Value) -> Result<()> {
+        let options = ApplyOptions { manager: MANAGER, force: true };
+        let applied = self.client.apply(&gvr.path(&self.name, name, ""), options, object).await;
+        applied.with_context(|| format!("cannot write the {} {name} of the host", gvr.kind))
+    }
+
+    /// Succeeds also if there is no such object.
+    pub async fn delete(&self, gvr: &Gvr, name: &str) -> Result<()> {
+        match self.client.delete(gvr, &self.name, name, &json!({})).await {
+            Err(error) if error.is_not_found() => Ok(()),
+            deleted => deleted.with_context(|| format!("cannot delete the {} {name} of the host", gvr.kind)),
+        }
+    }
+
+    pub async fn service_address(&self, name: &str) -> Result<IpAddr> {
+        let service: ServiceView = self.client.get(&Gvr::SERVICES, &self.name, name).await?;
+        service.spec.cluster_ip.parse().with_context(|| format!("the Service {name} of the host has no address"))
+    }
+
+    pub async fn secret(&self, name: &str) -> Result<Option<SecretView>, ApiError> {
+        match self.client.get(&Gvr::SECRETS, &self.name, name).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            found => found.map(Some),
+        }
+    }
+
+    pub async fn secrets(&self, label_selector: String) -> Result<Vec<SecretView>, ApiError> {
+        let mut params = ListParams { label_selector, limit: PAGE, ..ListParams::default() };
+        let mut secrets = Vec::new();
+        loop {
+            let page = self.client.list(&Gvr::SECRETS, &self.name, &params).await?;
+            secrets.extend(page.items);
+            params.continue_token = page.metadata.continue_token;
+            if params.continue_token.is_empty() {
+                return Ok(secrets);
+            }
+        }
+    }
+
+    /// Replaces the Secret with the resource version `expected`, or creates it for 0. Returns its new version. So a
+    /// leader that has lost its lease cannot undo a write of the next one.
+    pub async fn put_secret(&self, name: &str, expected: i64, labels: Value, data: Value) -> Result<i64, ApiError> {
+        let version = (expected != 0).then(|| expected.to_string());
+        let metadata = json!({"name": name, "labels": labels, "resourceVersion": version});
+        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": data});
+        let written: SecretView = match expected {
+            0 => self.client.create(&Gvr::SECRETS, &self.name, &secret).await?,
+            _ => self.client.update(&Gvr::SECRETS, &self.name, name, "", &secret).await?,
+        };
+        Ok(written.metadata.revision())
+    }
+}

@@ -53,8 +53,9 @@ def load(site: Site) -> None:
     run(site.options.kelson, *connect, text=json.dumps(site.connection()))
 
 
-def install(site: Site) -> None:
-    values = [f"--values={site.options.state}/values.json", *(f"--set={value}" for value in site.options.set)]
+def install(site: Site, *changes: str) -> None:
+    values = [f"--values={site.options.state}/values.json"]
+    values += [f"--set={value}" for value in [*site.options.set, *changes]]
     helm(site, "upgrade", "--install", "kelson", str(CHART), *values)
     wait_for_region(site)
 

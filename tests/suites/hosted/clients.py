@@ -84,7 +84,8 @@ def portal(site: Site) -> None:
     assert cluster.name in page(link)
     assert cluster.name in page(f"{base}/costs")
     (node,) = cluster.ready_nodes()
-    until(lambda: node in page(f"{base}/cluster/default/{cluster.name}/nodes"), "the page of the cluster's nodes", 30)
+    uid = cluster.api.call("GET", f"/api/v1/nodes/{node}")["metadata"]["uid"]
+    assert uid in page(f"{base}/cluster/default/{cluster.name}/object/core/v1/nodes/-/{node}?tab=yaml&full=1")
 
 
 def terraform(site: Site) -> None:

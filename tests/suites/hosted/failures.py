@@ -6,8 +6,8 @@ import signal
 from collections.abc import Iterator
 from typing import Any
 
-from hosted.api import UNAVAILABLE, until
-from hosted.chart import wait_for_region
+from hosted.api import UNAVAILABLE, is_ready, until
+from hosted.chart import install, wait_for_region
 from hosted.lab import control, processes_of
 from hosted.programs import NEXT_VERSION
 from hosted.site import APPS, CORE, Site, Tenant
@@ -94,6 +94,42 @@ def failures(site: Site) -> None:
         cluster.wait_for_members(3, RECOVERY_SECONDS)
         until(lambda: {cluster.version() for _ in range(15)} == {NEXT_VERSION}, "the version of all members")
     wait_for_region(site)
+
+
+def degraded(site: Site) -> None:
+    """Without one member, the restart of each other one takes the quorum away."""
+    cluster = site.create("degraded", "standard")
+    cluster.wait_for_members(3)
+    leading = site.leader()["spec"]["nodeName"]
+    lost = next(pod["spec"]["nodeName"] for pod in cluster.members() if pod["spec"]["nodeName"] != leading)
+    with under_writes(cluster):
+        site.stack.callback(control().power_on, lost)
+        control().power_off(lost)
+        until(lambda: not is_ready(site.host.call("GET", f"/api/v1/nodes/{lost}")), "the loss of the Node", 120)
+        until(site.log_in, "the region", 120)
+        cluster.kelson("upgrade", f"--kubernetes-version={NEXT_VERSION}", "--control-plane-only")
+        assert cluster.version() == NEXT_VERSION
+        passed("two of three members are upgraded")
+
+        control().power_on(lost)
+        cluster.wait_for_members(3, RECOVERY_SECONDS)
+        until(lambda: {cluster.version() for _ in range(15)} == {NEXT_VERSION}, "the version of all members")
+    wait_for_region(site)
+
+
+def rollout(site: Site) -> None:
+    def is_replaced() -> bool:
+        limits = [pod["spec"]["containers"][0]["resources"]["limits"]["memory"] for pod in cluster.members()]
+        return limits == [limit] * 3
+
+    cluster = site.create("rollout", "standard")
+    cluster.wait_for_members(3)
+    limit = "1900Mi"
+    site.stack.callback(install, site)
+    with under_writes(cluster):
+        install(site, f"controlPlanes.resources.limits.memory={limit}")
+        until(is_replaced, "the pods of the upgraded chart", RECOVERY_SECONDS)
+        cluster.wait_for_members(3)
 
 
 def outage(site: Site) -> None:

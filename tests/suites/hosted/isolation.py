@@ -6,6 +6,7 @@ import json
 import re
 import socket
 import ssl
+import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NamedTuple
@@ -13,7 +14,7 @@ from typing import Any, NamedTuple
 from clusters.fork_region import CLUSTERS, Refused, unverified
 from hosted.api import UNAVAILABLE, Api, client_of, run, until
 from hosted.chart import ALLOWED_ADDRESS
-from hosted.lab import BALANCER, DOMAIN, machine, processes_of
+from hosted.lab import BALANCER, DOMAIN, control, machine, processes_of
 from hosted.site import DEFAULT, Site, Tenant
 from lib import s3
 from lib.dev_cluster import manifest
@@ -172,6 +173,12 @@ class Handshakes:
         return {target for target, count in zip(self.targets, counts, strict=True) if int(count)}
 
 
+def connects(pod: Any, target: Target) -> bool:
+    attempt = ["timeout", "1", "bash", "-c", f": </dev/tcp/{target.address}/{target.port}"]
+    entering = ["nsenter", "--net", f"--target={min(processes_of(pod))}"]
+    return subprocess.run([*entering, *attempt], capture_output=True, check=False).returncode == 0
+
+
 def forbidden_targets(site: Site, other: Tenant) -> list[Target]:
     """Returns the servers of the host, of S3 and of another tenant. The node of that tenant reaches each of them."""
     (pod,) = other.members()
@@ -216,3 +223,12 @@ def egress(site: Site) -> None:
     handshakes = Handshakes(own.members()[0], [*forbidden, *controls.values()])
     for way, allowed in controls.items():
         check(way, allowed)
+
+    # The NetworkPolicy is the second barrier. Only this host enforces one, and none applies to the pod's own node.
+    if control().host_kind() == "kelson":
+        (pod,) = own.members()
+        assert connects(pod, controls[webhook])
+        others = [one for one in forbidden if one.port in (*MEMBER_PORTS, s3.PORT)]
+        reached = [one for one in others if one.address != pod["status"]["hostIP"] and connects(pod, one)]
+        assert not reached, f"a process in the pod has reached {reached}"
+        passed("a process in a member's pod reaches neither another tenant, S3 nor the servers on other nodes")

@@ -34,7 +34,8 @@ USUAL: list[Scenario] = [
     *(lifecycle.backups, lifecycle.fork, lifecycle.sleep, lifecycle.stop, lifecycle.tiers, lifecycle.rotation),
     machine,
     *(isolation.credentials, isolation.egress, isolation.refusals, isolation.ranges),
-    *(failures.outage, failures.volumes, failures.failures, lifecycle.reinstall),
+    *(failures.outage, failures.volumes, failures.failures, failures.degraded, failures.rollout),
+    lifecycle.reinstall,
 ]
 SCENARIOS: dict[str, Scenario] = {scenario.__name__: scenario for scenario in [*USUAL, conformance, benchmark]}
 # Has the ID, outside the lab, of the process that holds its namespaces.

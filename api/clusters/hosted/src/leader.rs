@@ -9,8 +9,8 @@ use futures_util::FutureExt;
 use kelson_commands::region::{CONNECTION, RemoteConnection};
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::{Authority, Identity};
-use kelson_wire::kube::Gvr;
 use kelson_wire::kube::election::LeaderElector;
+use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::store::Store;
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -23,6 +23,7 @@ pub use crate::host::KubernetesHost;
 use crate::host::cluster::Environment;
 use crate::names::{self, CLUSTER_LABEL, DATA_DIR};
 use crate::namespace::HostNamespace;
+use crate::reconnecting::Reconnecting;
 use crate::records::SecretStore;
 use crate::router::directory::Directory;
 use crate::router::{Clients, Router};
@@ -58,7 +59,8 @@ where
         let _ = std::fs::remove_dir_all(entry?.path());
     }
 
-    let elector = LeaderElector::new(namespace.client.clone(), names::LEASE, &config::variable("POD_NAME")?);
+    let client = Client::new(Arc::new(Reconnecting::default()), names::LEASE);
+    let elector = LeaderElector::new(client, names::LEASE, &config::variable("POD_NAME")?);
     let elector = elector.in_namespace(&namespace.name);
     let work = async { serve(Leader::open(namespace, values).await?).await };
     elector.lead(stop, |lost| lost.run_until_cancelled_owned(work).map(|ended| ended.unwrap_or(Ok(())))).await

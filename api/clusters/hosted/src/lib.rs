@@ -3,7 +3,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`leader`], `records` | the election of the region's leader; its keys and records, which are Secrets |
+//! | [`leader`], `reconnecting`, `records` | the election of the region's leader; its keys and records, which are Secrets |
 //! | `host` | the objects, members, sleep, backups and logs of the clusters |
 //! | [`agent`] | the first process of a member's pod |
 //! | [`router`] | the one address of all clusters |
@@ -25,6 +25,7 @@ pub mod leader;
 mod membership;
 pub mod names;
 mod namespace;
+mod reconnecting;
 mod records;
 pub mod router;
 mod rpc;

@@ -9,12 +9,13 @@ use anyhow::{Context, Result};
 use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
 use kelson_node::objects::{NodeView, REAL_LABEL};
-use kelson_node::{addresses, dns};
+use kelson_node::{AGENT_ROLE, addresses, dns};
 use kelson_objects::Object;
 use kelson_objects::apps::Deployment;
 use kelson_objects::core::Service;
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::informer::Informer;
-use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind, Transport};
+use kelson_wire::kube::{ApiError, ApplyOptions, Client, Gvr, ListParams, PatchKind, Transport};
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -41,6 +42,23 @@ pub async fn with_dns_address(client: &Client, info: &ClusterInfo) -> Result<Clu
     };
     let usual = addresses::ranges(&info.service_cidr).first().map(|range| addresses::nth_address(range, 10));
     Ok(ClusterInfo { cluster_dns: chosen.or(usual), ..info.clone() })
+}
+
+/// Lets machines read NetworkPolicies. The first one needs that before it starts its kubelet, and so has a Node.
+///
+/// # Errors
+/// The role is refused.
+pub async fn admit_machines(client: &Client, info: &ClusterInfo) -> Result<()> {
+    let bindings = Gvr { resource: "clusterrolebindings", kind: "ClusterRoleBinding", ..Gvr::CLUSTER_ROLES };
+    for (gvr, manifest) in [Gvr::CLUSTER_ROLES, bindings].iter().zip(built_in::parse("role", AGENT_ROLE, info)?) {
+        let name = PartialObjectMetadata::of(&manifest.object).metadata().name();
+        // A webhook that waits for this machine would refuse even a creation that is not needed.
+        if client.get::<IgnoredAny>(gvr, "", name).await.is_err() {
+            let options = ApplyOptions { manager: "kelson-addons", force: true };
+            client.apply(&gvr.path("", name, ""), options, &manifest.object).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Keeps the add-ons while the cluster has a machine, and never returns. Boxed, so that only this crate compiles it.

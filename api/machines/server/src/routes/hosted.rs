@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use kelson_addons::hosted::with_dns_address;
+use kelson_addons::hosted::{admit_machines, with_dns_address};
 use kelson_kube::pki::Identity;
 use kelson_kube::{Extension, Gateway, User};
 use kelson_node::discovery::{CA_PATH, CLUSTER_PATH, ClusterInfo, ClusterResponse, HOSTED_HEADER, TUNNEL_PATH};
@@ -68,7 +68,9 @@ impl HostedRoutes {
             }
             (Method::POST, NODES_PATH, Some(name)) => {
                 let user = require(user, AUTHENTICATED)?;
-                json(&nodes::claim(self, user, name, &read_body(request).await?).await?)
+                let grant = nodes::claim(self, user, name, &read_body(request).await?).await?;
+                admit_machines(&self.admin, &self.info).await?;
+                json(&grant)
             }
             _ => Err(Refusal::new(StatusCode::NOT_FOUND, "a hosted cluster lacks this path: use `kelson cluster`")),
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -46,6 +46,10 @@ impl PodMember {
     pub fn is_on(&self, volume: &Volume) -> bool {
         self.volume == volume.id && (!self.has_data || volume.stores.contains(&self.name))
     }
+
+    fn is_lost(&self, volumes: &BTreeMap<u16, Volume>) -> bool {
+        volumes.get(&self.ordinal).is_some_and(|volume| !self.is_on(volume))
+    }
 }
 
 impl Membership {
@@ -58,27 +62,46 @@ impl Membership {
         self.all().map(|member| member.ordinal + 1).max().unwrap_or(0)
     }
 
-    /// The next step towards `wanted` members. `volumes` are those of the pods that respond, by ordinal.
-    pub fn next(&self, wanted: u16, volumes: &BTreeMap<u16, Volume>, generation: u64) -> Result<Membership> {
-        let is_lost = |member: &PodMember| volumes.get(&member.ordinal).is_some_and(|volume| !member.is_on(volume));
+    /// The ordinal of the pod that has the volume with the backups. The error never advises to delete the only volume.
+    pub fn backup_member(&self, volume_id: Option<&str>, volumes: &BTreeMap<u16, Volume>) -> Result<u16> {
+        if let Some((&ordinal, _)) = volumes.iter().find(|(_, volume)| Some(volume.id.as_str()) == volume_id) {
+            return Ok(ordinal);
+        }
+        self.check_quorum(volumes)?;
+        let remedy = if 2 * volumes.len() > self.all().count() {
+            "if its machine is lost, delete its claim and its pod"
+        } else {
+            "the events of the cluster's pods have the cause"
+        };
+        bail!("the member that makes the backups does not respond; {remedy}")
+    }
+
+    /// Fails if the volumes that are left cannot form a majority.
+    fn check_quorum(&self, volumes: &BTreeMap<u16, Volume>) -> Result<()> {
         let voters = self.all().filter(|member| member.has_data).count();
-        let lost = self.all().filter(|member| member.has_data && is_lost(member)).count();
-        let is_last_lost = !self.leaving.is_empty() && self.members.iter().all(is_lost);
+        let lost = self.all().filter(|member| member.has_data && member.is_lost(volumes)).count();
+        let is_last_lost = !self.leaving.is_empty() && self.members.iter().all(|member| member.is_lost(volumes));
         ensure!(
             (lost == 0 || 2 * lost < voters) && !is_last_lost,
             "{lost} of {voters} members have lost their volume. Bring it back, or restore a backup with `kelson \
              cluster restore`"
         );
+        Ok(())
+    }
+
+    /// The next step towards `wanted` members. `volumes` are those of the pods that respond, by ordinal.
+    pub fn next(&self, wanted: u16, volumes: &BTreeMap<u16, Volume>, generation: u64) -> Result<Membership> {
+        self.check_quorum(volumes)?;
         if !self.leaving.is_empty() {
             return Ok(self.clone());
         }
 
         let mut members = self.members.clone();
-        if voters == 0 && members.iter().any(is_lost) {
+        if !members.iter().any(|member| member.has_data) && members.iter().any(|member| member.is_lost(volumes)) {
             // The cluster has never served, and the others may have joined a store that is gone.
             members.clear();
         }
-        members.retain(|member| !is_lost(member));
+        members.retain(|member| !member.is_lost(volumes));
         kelson_common::sort::by_key(&mut members, |member| !member.has_data);
 
         // The members that stay must respond and have the data before the others leave.
@@ -120,6 +143,21 @@ mod tests {
             1 => (0..3u16).prop_map(Accident::NewVolume),
             1 => (0..3u16).prop_map(Accident::StoreDeleted),
         ]
+    }
+
+    #[test]
+    fn only_a_minority_is_told_to_delete_its_claim() {
+        let volume = |at: u16| Volume { id: at.to_string(), stores: [format!("1-{at}")].into() };
+        let advice = |size: u16, reported: &[(u16, Volume)]| {
+            let members = (0..size).map(|at| PodMember { has_data: true, ..PodMember::new(at, &volume(at), 1) });
+            let membership = Membership { members: members.collect(), leaving: Vec::new() };
+            membership.backup_member(Some("0"), &reported.iter().cloned().collect()).unwrap_err().to_string()
+        };
+
+        assert!(advice(3, &[(1, volume(1)), (2, volume(2))]).contains("delete its claim"));
+        assert!(advice(3, &[(1, volume(1))]).contains("events"));
+        assert!(advice(1, &[]).contains("events"));
+        assert!(advice(1, &[(0, volume(7))]).contains("kelson cluster restore"));
     }
 
     proptest! {

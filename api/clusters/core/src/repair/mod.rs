@@ -147,8 +147,8 @@ impl<C: Stored> Fleet<C> {
         let phase = if action == Action::Reboot { NodePhase::Running } else { NodePhase::Replacing };
         let renewed = NodeVm { created: now(), phase, ..vm.clone() };
         self.swap_vm(cluster, vm, renewed.clone()).await?;
-        if phase == NodePhase::Replacing {
-            kubernetes.delete_nodes(std::slice::from_ref(&vm.name)).await?;
+        if phase == NodePhase::Replacing && self.vm(cluster, &vm.name).as_ref() == Some(&renewed) {
+ kubernetes.delete_nodes(std::slice::from_ref(&vm.name)).await?;
             self.swap_vm(cluster, &renewed, NodeVm { phase: NodePhase::Running, ..renewed.clone() }).await?;
         }
         Ok(())

@@ -63,14 +63,14 @@ spec:
                 maxLength: 32
                 x-kubernetes-validations:
                 - rule: duration(self) >= duration('1s') && duration(self) <= duration('8760h')
-                  message: must be a duration from 1s to 8760h
+                  message: must be a duration from 1s to 8760h, in the units s, m and h
               timeToLive:
                 description: The resource and its cluster are deleted this long after creationTimestamp, such as 48h.
                 type: string
                 maxLength: 32
                 x-kubernetes-validations:
                 - rule: duration(self) >= duration('1s')
-                  message: must be a duration of at least 1s
+                  message: must be a duration of at least 1s, in the units s, m and h
               forkOf:
                 description: The cluster begins as a copy of this HostedCluster of the namespace, with its Secrets.
                 type: string

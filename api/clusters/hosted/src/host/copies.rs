@@ -24,11 +24,9 @@ impl HostedCluster {
     pub async fn copy_backups(&self) -> Result<()> {
         let survey = self.survey().await;
         let _copying = self.copying.lock().await;
-        let volume = self.spec().backup_volume.clone();
-        let keeper = survey.into_iter().find(|(_, status)| Some(&status.volume.id) == volume.as_ref());
-        let (ordinal, _) = keeper.context(
-            "the member that makes the backups does not respond; if its machine is lost, delete its claim and its pod",
-        )?;
+        let spec = self.spec();
+        let volumes = survey.into_iter().map(|(ordinal, status)| (ordinal, status.volume)).collect();
+        let ordinal = spec.membership.backup_member(spec.backup_volume.as_deref(), &volumes)?;
 
         let agent = self.agent(ordinal)?;
         let source = RemoteTree(&agent, AgentTree::Backups);

@@ -59,7 +59,7 @@ impl<C: Stored> Fleet<C> {
 
     fn clock_host(&self) -> ClusterResult<&dyn ClockHost> {
         let message = "The clusters of this region have the clock of their host. Use a local region to advance one.";
-self.host.clock_host().ok_or_else(|| ClusterError::not_allowed(message))
+        self.host.clock_host().ok_or_else(|| ClusterError::not_allowed(message))
     }
 
     /// Begins to advance the clock of a cluster in the background.

@@ -148,7 +148,7 @@ impl<C: Stored> Fleet<C> {
         let renewed = NodeVm { created: now(), phase, ..vm.clone() };
         self.swap_vm(cluster, vm, renewed.clone()).await?;
         if phase == NodePhase::Replacing && self.vm(cluster, &vm.name).as_ref() == Some(&renewed) {
- kubernetes.delete_nodes(std::slice::from_ref(&vm.name)).await?;
+            kubernetes.delete_nodes(std::slice::from_ref(&vm.name)).await?;
             self.swap_vm(cluster, &renewed, NodeVm { phase: NodePhase::Running, ..renewed.clone() }).await?;
         }
         Ok(())

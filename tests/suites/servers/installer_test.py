@@ -1,0 +1,187 @@
+"""The install script, with small programs in place of Kelson. `make release CHECK=1` runs the real one."""
+
+import functools
+import hashlib
+import http.server
+import io
+import os
+import shutil
+import subprocess
+import tarfile
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+
+from lib.checkout import REPOSITORY
+
+SCRIPT = REPOSITORY / "api/machines/install/install.sh"
+# All programs that the script may use for a folder.
+TOOLS = "cat cp cut dirname find getconf gzip ln mkdir mktemp mv rm sed sh sha256sum sort sync tail tar"
+
+
+class QuietHandler(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, format: str, *arguments: object) -> None:
+        pass
+
+
+def shell_script(body: str) -> bytes:
+    return f"#!/bin/sh\n{body}\n".encode()
+
+
+class InstallerTest(unittest.TestCase):
+    """Each test begins with version 1 installed and version 2 released. All paths have spaces."""
+
+    def setUp(self) -> None:
+        self.home = Path(self.enterContext(tempfile.TemporaryDirectory(prefix="a home ")))
+        self.prefix, self.release, self.tools = self.home / ".local", self.home / "a release", self.home / "tools"
+        self.release.mkdir()
+        self.tools.mkdir()
+        shutil.copy(SCRIPT, self.release)
+        for name in TOOLS.split():
+            self.provide(name)
+        self.set_machine("Linux", "x86_64")
+        self.publish(1)
+        self.assert_installs(1)
+        self.archive = self.publish(2)
+
+    def provide(self, name: str) -> None:
+        (self.tools / name).symlink_to(shutil.which(name) or self.fail(f"{name} is not on the PATH"))
+
+    def replace_tool(self, name: str, body: str) -> None:
+        (self.tools / name).unlink(missing_ok=True)
+        (self.tools / name).write_bytes(shell_script(body))
+        (self.tools / name).chmod(0o755)
+
+    def set_machine(self, system: str, processor: str) -> None:
+        self.replace_tool("uname", f'if [ "$1" = -s ]; then echo {system}; else echo {processor}; fi')
+
+    def publish(self, version: int, program: bytes = b"", architecture: str = "amd64") -> Path:
+        name = f"kelson-{version}-linux-{architecture}"
+        others = [
+            "LICENSE",
+            "lib/kelson/librocksdb.so",
+            "lib/systemd/system/unit",
+            f"share/doc/kelson/new-in-{version}",
+        ]
+        files = dict.fromkeys(others, name.encode()) | {"bin/kelson": program or shell_script(f"echo kelson {version}")}
+        archive = self.release / f"{name}.tar.gz"
+        with tarfile.open(archive, "w:gz") as tar:
+            for path, content in files.items():
+                header = tarfile.TarInfo(f"{name}/{path}")
+                header.size, header.mode = len(content), 0o755
+                tar.addfile(header, io.BytesIO(content))
+        self.write_checksums(archive)
+        return archive
+
+    def write_checksums(self, *files: Path) -> None:
+        lines = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files]
+        (self.release / "SHA256SUMS").write_text("".join(lines) + f"{'0' * 64}  kelson-node-2-linux-amd64.tar.gz\n")
+
+    def serve(self) -> str:
+        server = http.server.HTTPServer(("127.0.0.1", 0), functools.partial(QuietHandler, directory=str(self.release)))
+        self.enterContext(server)
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        self.addCleanup(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}/"
+
+    def install(self, *arguments: str, piped: bool = False) -> subprocess.CompletedProcess[str]:
+        return subprocess.run(
+            ["sh", "-s" if piped else "a release/install.sh", *arguments],
+            input=SCRIPT.read_text() if piped else "",
+            cwd=self.home,
+            env={"HOME": str(self.home), "PATH": str(self.tools)},
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
+
+    def installed(self) -> dict[str, bytes]:
+        files = filter(Path.is_file, self.prefix.rglob("*"))
+        return {str(file.relative_to(self.prefix)): file.read_bytes() for file in files}
+
+    def assert_installs(self, version: int, *arguments: str, piped: bool = False) -> None:
+        result = self.install(*arguments, piped=piped)
+        self.assertEqual((result.returncode, result.stderr), (0, ""))
+        self.assertEqual(subprocess.check_output([self.prefix / "bin/kelson"], text=True), f"kelson {version}\n")
+
+    def assert_fails_without_a_change(self, cause: str, *arguments: str) -> None:
+        before = self.installed()
+        result = self.install(*arguments)
+        self.assertEqual(result.returncode, 1, result.stderr)
+        self.assertIn(cause, result.stderr)
+        self.assertEqual(self.installed(), before)
+        self.assertEqual(subprocess.check_output([self.prefix / "bin/kelson"]), b"kelson 1\n")
+
+    def test_a_reinstallation_leaves_only_the_files_of_the_release(self) -> None:
+        self.prefix = self.home / "other place"
+        self.assert_installs(2, "--prefix", "other place", str(self.release))
+        self.assert_installs(2, "--prefix=~/other place/", "a release/")
+        expected = {"bin/kelson", "lib/kelson/librocksdb.so", "share/doc/kelson/LICENSE", "share/doc/kelson/new-in-2"}
+        self.assertEqual(set(self.installed()), expected)
+
+    def test_a_running_program_goes_on(self) -> None:
+        shutil.copy("/bin/cat", self.prefix / "bin/kelson")
+        pipe = subprocess.PIPE
+        with subprocess.Popen(["cat"], executable=self.prefix / "bin/kelson", stdin=pipe, stdout=pipe) as running:
+            self.assert_installs(2)
+            self.assertEqual(running.communicate(b"alive")[0], b"alive")
+
+    def test_a_url_is_downloaded(self) -> None:
+        url = self.serve()
+        self.assert_fails_without_a_change("needs curl or wget", url)
+        self.provide("curl")
+        self.assert_fails_without_a_change("cannot get SHA256SUMS", url + "absent")
+        self.assertIn("name the URL", self.install(piped=True).stderr)
+        self.assert_installs(2, url, piped=True)
+
+    def test_a_damaged_or_missing_archive_is_refused(self) -> None:
+        os.truncate(self.archive, self.archive.stat().st_size // 2)
+        self.assert_fails_without_a_change("does not have the checksum")
+        self.write_checksums(self.archive)
+        self.assert_fails_without_a_change("cannot be unpacked")
+        self.archive.unlink()
+        self.assert_fails_without_a_change(f"cannot get {self.archive.name}")
+
+    def test_the_checksums_must_name_one_archive(self) -> None:
+        self.write_checksums()
+        self.assert_fails_without_a_change("lists no archive")
+        self.write_checksums(self.archive, self.publish(3))
+        self.assert_fails_without_a_change("lists both")
+
+    def test_the_architecture_selects_the_archive(self) -> None:
+        self.set_machine("Darwin", "x86_64")
+        self.assert_fails_without_a_change("only on Linux")
+        self.set_machine("Linux", "aarch64")
+        self.assert_fails_without_a_change("architecture is arm64, but the release is only for amd64")
+        self.write_checksums(self.archive, self.publish(3, architecture="arm64"))
+        self.assert_installs(3)
+
+    def test_old_libraries_are_named(self) -> None:
+        self.replace_tool("getconf", "echo glibc 2.31")
+        for symbols, cause in [
+            ("GLIBC_2.38 GLIBC_2.34", "needs glibc 2.38 or later, but the machine has glibc 2.31"),
+            ("GLIBC_ABI_DT_RELR GLIBC_2.34", "needs glibc 2.36 or later"),
+            ("GLIBCXX_3.4.30", "libstdc++ is too old"),
+        ]:
+            self.publish(2, shell_script(f'printf "version \\`%s\' not found\\n" {symbols} >&2; exit 1'))
+            self.assert_fails_without_a_change(cause)
+        self.replace_tool("getconf", "exit 1")
+        self.assert_fails_without_a_change("needs glibc, which was not found")
+
+    def test_a_failure_or_signal_among_the_replacements_restores_all_files(self) -> None:
+        for file, action, cause in [
+            ("new/bin/kelson", "exit 1", "cannot write"),
+            ("bin/kelson.new-", "exit 1", "cannot replace"),
+            ("librocksdb.so.new-", "kill $PPID", ""),
+        ]:
+            # The file is the source of the move if a space follows.
+            self.replace_tool("mv", f'case "$*" in *{file}*" "*) {action} ;; esac; exec {shutil.which("mv")} "$@"')
+            self.assert_fails_without_a_change(cause)
+
+    def test_wrong_arguments_are_refused(self) -> None:
+        self.assert_fails_without_a_change("needs a folder", "--prefix")
+        self.assert_fails_without_a_change("name a folder", "--prefix=")
+        self.assert_fails_without_a_change("no option --force", "--force")
+        self.assert_fails_without_a_change("only one", "a", "b")
+        self.assert_fails_without_a_change("cannot write to", "--prefix", str(self.archive))

@@ -14,6 +14,7 @@ SIM := cd tests/sim && env -u RUSTFLAGS CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/sim
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 export GOFLAGS ?= $(shell go env GOFLAGS 2>/dev/null) -gcflags=all=-dwarf=false -ldflags=-w
 
+PACKAGE_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 PREFIX ?= $(HOME)/.local
 PROFILE ?= release
 PROGRAM = $(CARGO_TARGET_DIR)/$(CARGO_BUILD_TARGET:%=%/)$(PROFILE:dev=debug)/kelson
@@ -107,7 +108,7 @@ files:
 	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson man share/man/man1
 
 uninstall:
-	@cd "$(INSTALLED)" && rm -rf bin/kelson lib/kelson share/man/man1/kelson.1 share/man/man1/kelson-*.1 \
+	@cd "$(INSTALLED)" && rm -rf bin/kelson lib/kelson share/doc/kelson share/man/man1/kelson.1 share/man/man1/kelson-*.1 \
 		$(join $(COMPLETIONS),/kelson /_kelson /kelson.fish)
 
 # RocksDB is compiled from its source and linked statically.
@@ -123,8 +124,19 @@ portability-test: setup etcd-peers ## the quick tests of the store and the API s
 
 .PHONY: package-node
 package-node: $(if $(SYSROOT),setup) ## the package with kubelet, kube-proxy and containerd; needs Go
-	@bash .ci/package-node "$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)" "$(PEERS)$(if $(SYSROOT),/$(ARCH))" \
+	@bash .ci/package-node "$(PACKAGE_VERSION)" "$(PEERS)$(if $(SYSROOT),/$(ARCH))" \
 		"$(CARGO_TARGET_DIR)/package/node"
+
+.PHONY: release release-check
+ARCHES := $(NATIVE)
+release: ## one folder with packages, image, charts, install script and checksums; takes ARCHES="amd64 arm64" and CHECK=1
+	@command -v helm >/dev/null || bash .ci/peers "$(PEERS)" helm
+	@for arch in $(ARCHES); do $(MAKE) --no-print-directory package-node package ARCH=$$arch CHECK= || exit; done
+	@PATH="$$PATH:$(PEERS)" bash .ci/release "$(PACKAGE_VERSION)" "$(CARGO_TARGET_DIR)/package" \
+		"$(CARGO_TARGET_DIR)/releases" $(ARCHES)
+
+release-check: ## all suites and benchmarks that a release needs; a second call resumes
+	@$(MAKE) --no-print-directory suite NAME=release
 
 .PHONY: package-test
 package-test: setup peers ## tutorials, ten clusters, action and image with the files of `make package`, or those in DIR

@@ -27,6 +27,7 @@ const TOP: &[&str] = &[
     "LICENSE",
     "Makefile",
     "README.md",
+    "SECURITY.md",
     "api",
     "benches",
     "deny.toml",

@@ -60,7 +60,7 @@ read_arguments() {
   source=${source%/} prefix=${prefix%/}
 }
 
-# fetch NAME: writes a file of the release to standard output. A transfer that stalls for 30 s is given up.
+# fetch NAME: writes a file of the release to standard output.
 fetch() {
   case $source in
     http://* | https://*)
@@ -68,7 +68,8 @@ fetch() {
         curl --fail --silent --show-error --globoff --location --proto-redir "=https,${source%%:*}" \
           --connect-timeout 30 --speed-time 30 "$source/$1"
       elif has wget; then
-        wget -q -T 30 -t 1 -O - "$source/$1"
+        # Some builds of BusyBox crash on the option for a timeout.
+        wget -q -O - "$source/$1"
       else
         fail "a download needs curl or wget: install one, or copy the release into a folder"
       fi
@@ -115,7 +116,7 @@ try_program() {
   if version=$("$work/new/bin/kelson" --version 2>"$work/errors"); then return; fi
   cat "$work/errors" >&2
   remedy="use a newer system or the container image, or compile Kelson here"
-  glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || fail "Kelson needs glibc, which was not found: use the container image"
+  glibc=$(getconf GNU_LIBC_VERSION 2>/dev/null) || fail "Kelson needs glibc, which is missing: use the container image"
   # Packed relocations came with glibc 2.36.
   minor=$(sed -n 's/GLIBC_ABI_DT_RELR/GLIBC_2.36/; s/.*GLIBC_2\.\([0-9]*\).* not found.*/\1/p' "$work/errors" |
     sort -n | tail -n 1)

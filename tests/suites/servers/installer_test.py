@@ -167,7 +167,7 @@ class InstallerTest(unittest.TestCase):
             self.publish(2, shell_script(f'printf "version \\`%s\' not found\\n" {symbols} >&2; exit 1'))
             self.assert_fails_without_a_change(cause)
         self.replace_tool("getconf", "exit 1")
-        self.assert_fails_without_a_change("needs glibc, which was not found")
+        self.assert_fails_without_a_change("needs glibc, which is missing")
 
     def test_a_failure_or_signal_among_the_replacements_restores_all_files(self) -> None:
         for file, action, cause in [

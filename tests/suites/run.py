@@ -7,9 +7,11 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 
 from runner.job import MAKE, OPTIONS, Job, Request
 from runner.needs import provide
+from runner.release import Release, require_commit
 from runner.results import HEADING, Result, Status
 from runner.table import Suite, Table, read_table
 
@@ -28,6 +30,8 @@ def request_of(options: argparse.Namespace) -> Request:
     given = {name: variables[name] for name in options.given.split() if variables[name]}
     if (program := given.get("PROGRAM")) and not (os.path.isfile(program) and os.access(program, os.X_OK)):
         sys.exit(f"PROGRAM must be the path of a built kelson, and {program} is no executable file")
+    if program and "PROFILE" in given:
+        sys.exit("PROGRAM is built already; leave out PROFILE")
     if given.get("AGAIN", "1") != "1":
         sys.exit("write AGAIN=1 to start from the beginning, or leave it out")
 
@@ -57,8 +61,6 @@ def select(table: Table, request: Request) -> list[Suite]:
 
     suites = [table.suites[name] for name in dict.fromkeys(names)]
     builds = request.given.keys() & {"PROGRAM", "PROFILE"}
-    if len(builds) > 1:
-        sys.exit("PROGRAM is built already; leave out PROFILE")
     for variable in [*request.arguments, *builds]:
         if not any(suite.uses("KELSON" if variable in builds else variable) for suite in suites):
             sys.exit(f"{variable} has no effect on {', '.join(names)}; tests/suites/suites.toml has their variables")
@@ -73,7 +75,7 @@ def list_suites(table: Table, request: Request) -> None:
     for name in table.suites:
         print(last[name].row() if name in last else f"{name:22}-")
     print(f"\nresults are in {request.results.path}")
-    print('`make suite NAME="h2spec oidc"` or NAME=all runs suites; `make help` describes them')
+    print('`make suite NAME="h2spec oidc"`, NAME=all or NAME=release runs suites; `make help` describes them')
 
 
 def print_commands(job: Job) -> None:
@@ -83,12 +85,12 @@ def print_commands(job: Job) -> None:
             subprocess.run(f"{command} --dry-run", shell=True, check=True, close_fds=False)
 
 
-def run_jobs(table: Table, jobs: list[Job], may_resume: bool) -> list[Result]:
+def run_jobs(table: Table, jobs: Sequence[Job], may_resume: bool, keeps_passes: bool) -> dict[Job, Result]:
     """Checks the needs of all jobs before the first one starts. A failure does not stop the later jobs."""
     results: dict[Job, Result] = {}
     for job in jobs:
-        if may_resume and len(jobs) > 1 and (earlier := job.earlier_pass()):
-            print(f"{job.suite.name} has passed at this commit; AGAIN=1 repeats it", flush=True)
+        if may_resume and keeps_passes and (earlier := job.last_run()) and earlier.status == Status.PASSED:
+            print(f"{job.suite.name} has passed with this build; AGAIN=1 repeats it", flush=True)
             results[job] = earlier
         elif remedies := provide(table.needs_of(job.needs()).values(), job.variables):
             print(f"{job.suite.name} cannot run:", *remedies, sep="\n    ", flush=True)
@@ -100,7 +102,32 @@ def run_jobs(table: Table, jobs: list[Job], may_resume: bool) -> list[Result]:
         results[job] = job.run(may_resume)
         if results[job].status == Status.INTERRUPTED:
             raise KeyboardInterrupt
-    return [results[job] for job in jobs]
+    return {job: results[job] for job in jobs}
+
+
+def summarize(results: dict[Job, Result], request: Request) -> bool:
+    rows = [result.row() for result in results.values()]
+    print("", HEADING, *rows, f"\nresults are in {request.results.path}", sep="\n")
+    return all(job.accepts(result) for job, result in results.items())
+
+
+def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
+    if not is_dry_run:
+        require_commit()
+    release = Release(table, request)
+    if is_dry_run:
+        print(*release.build_commands(), sep="\n")
+        for job in release.selected_jobs:
+            print(f"# {job.suite.name}", *job.preparation(), job.command, sep="\n")
+        return True
+
+    release.build()
+    ran = run_jobs(table, release.selected_jobs, may_resume="AGAIN" not in request.given, keeps_passes=True)
+    results: dict[Job, Result] = {job: ran.get(job) or job.last_result() for job in release.jobs}
+    has_passed = summarize(results, request)
+    print(f"the figures of `kelson bench` are in {release.folder}")
+    print(f"{sum(job.accepts(result) for job, result in results.items())} of {len(results)} entries have passed")
+    return has_passed
 
 
 def main() -> bool:
@@ -111,6 +138,8 @@ def main() -> bool:
     if options.goal == "suite" and "NAME" not in request.given:
         list_suites(table, request)
         return True
+    if options.goal == "suite" and request.given["NAME"] == "release":
+        return check_release(table, request, options.dry_run)
 
     suites = select(table, request) if options.goal == "suite" else [table.suites[options.goal]]
     jobs = [Job(suite, request) for suite in suites]
@@ -119,12 +148,8 @@ def main() -> bool:
             print_commands(job)
         return True
 
-    results = run_jobs(table, jobs, may_resume=options.goal == "suite" and "AGAIN" not in request.given)
-    print("", HEADING, *(result.row() for result in results), f"\nresults are in {request.results.path}", sep="\n")
-    return all(
-        result.status == Status.PASSED or (result.status == Status.EMPTY and not job.is_meant_to_check())
-        for job, result in zip(jobs, results, strict=True)
-    )
+    may_resume = options.goal == "suite" and "AGAIN" not in request.given
+    return summarize(run_jobs(table, jobs, may_resume, keeps_passes=len(jobs) > 1), request)
 
 
 if __name__ == "__main__":

@@ -115,10 +115,16 @@ class Job:
         results = self.request.results.read()
         return [result for result in results if result.suite == self.suite.name and result.status != Status.NOT_RUN]
 
-    def earlier_pass(self) -> Result | None:
-        """Returns the last run of this build with these arguments, if it has passed."""
+    def last_run(self) -> Result | None:
+        """Returns the last run of this build with these arguments."""
         same = list(filter(self.new_result().repeats, self.history()))
-        return same[-1] if same and same[-1].status == Status.PASSED else None
+        return same[-1] if same else None
+
+    def have_sources_changed(self, result: Result) -> bool:
+        return result.commit != "unknown" and current_sources() != Sources(result.commit, result.changes)
+
+    def accepts(self, result: Result) -> bool:
+        return result.status == Status.PASSED or (result.status == Status.EMPTY and not self.is_meant_to_check())
 
     def refuse(self, reason: str) -> Result:
         result = self.new_result()
@@ -160,7 +166,7 @@ class Job:
 
         self.request.results.append(result)
         self.execute(command, result)
-        if result.commit != "unknown" and current_sources() != Sources(result.commit, result.changes):
+        if self.have_sources_changed(result):
             result.changes = "unknown"
             result.reason = "; ".join(filter(None, [result.reason, "the sources have changed during the run"]))
         self.request.results.append(result)

@@ -43,10 +43,12 @@ class Result:
     known: int = 0
     skipped: int = 0
     log: str = ""
+    # In the check of a release, a digest of the files that count. The result holds for each commit that has them.
+    content: str = ""
 
     @property
     def build(self) -> str:
-        return " ".join([self.commit, self.changes, self.profile, self.program])
+        return " ".join([self.content or self.commit, self.changes, self.profile, self.program])
 
     @property
     def totals(self) -> str:

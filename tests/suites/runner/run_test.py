@@ -57,7 +57,7 @@ exec sleep 600
 """
 
 
-class RunnerTest(unittest.TestCase):
+class CheckoutTest(unittest.TestCase):
     def setUp(self) -> None:
         self.cache = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.checkout = self.cache / "checkout"
@@ -99,6 +99,8 @@ class RunnerTest(unittest.TestCase):
     def trace(self) -> str:
         return (self.cache / "trace").read_text()
 
+
+class RunnerTest(CheckoutTest):
     def assert_daemon_has_ended(self) -> None:
         self.assertRaises(ProcessLookupError, os.kill, int((self.cache / "daemon").read_text()), 0)
         (self.cache / "daemon").unlink()

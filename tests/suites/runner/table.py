@@ -33,6 +33,7 @@ class Suite:
     peers: str = ""
     prepare: str = ""
     resumes: bool = False
+    tests_manual: bool = False
     without_checks: str = ""
     counts: dict[str, str] = field(default_factory=dict)
 

@@ -7,16 +7,25 @@ import re
 import shlex
 import subprocess
 import sys
+import tomllib
 import unittest
 from pathlib import Path
 from types import ModuleType
 from unittest import mock
 
 from lib.checkout import REPOSITORY
+from runner.release import ENTRIES, read_entries
 from runner.results import Result
 from runner.table import TABLE, expand, read_table
 
 SUITES = TABLE.parent
+# The targets of `make help` that the check of a release has no entry for.
+NO_LONG_CHECKS = {
+    *("run", "help", "install", "package", "package-node", "envtest-assets", "release", "released"),
+    *("editor", "screenshots", "vectors", "languages", "generate", "lint", "manual", "suite", "release-check"),
+    # `test-long` and `benchmarks` include these.
+    *("test-slow", "bench"),
+}
 
 
 class ArgumentsAccepted(Exception):
@@ -44,9 +53,19 @@ class TableTest(unittest.TestCase):
         described = re.findall(r"^make (\S+)\n    \S", make("help"), re.MULTILINE)
         self.assertEqual([name for name in ["suite", *read_table().suites] if described.count(name) != 1], [])
 
+    def test_a_release_lacks_no_long_target(self) -> None:
+        targets = set(re.findall(r"^make (\S+)$", make("help"), re.MULTILINE))
+        covered = {row.get("suite", name) for name, row in tomllib.loads(ENTRIES.read_text()).items()}
+        self.assertEqual(targets - NO_LONG_CHECKS, covered)
+
+    def test_the_variables_of_a_release_have_an_effect(self) -> None:
+        for name, entry in read_entries(read_table()).items():
+            self.assertEqual([one for one in entry.assignments if not entry.suite.uses(one)], [], name)
+
     def test_each_need_is_used_and_has_a_remedy(self) -> None:
         table = read_table()
-        used = table.needs_of(" ".join(f"{suite.needs} {suite.default_needs}" for suite in table.suites.values()))
+        suites = [*table.suites.values(), *(entry.suite for entry in read_entries(table).values())]
+        used = table.needs_of(" ".join(f"{suite.needs} {suite.default_needs}" for suite in suites))
         self.assertEqual(used, table.needs)
         self.assertEqual([need for need in used.values() if need.probe and not (need.package or need.remedy)], [])
 
@@ -64,14 +83,19 @@ class TableTest(unittest.TestCase):
         printed = make(
             "-n", "suite", f"NAME={names}", "REAL=1", "KUBERNETES=1.34", "MOBY=a", "CSI_DRIVER=a", "NEW=a", "OLD=a"
         )
+        release = make("-n", "suite", "NAME=release", "MOBY=a", "CSI_DRIVER=a")
+        self.assertEqual(re.findall(r"(?m)^make .* (build|compile|package)(?: |$)", release), ["package"])
+        printed += release
         printed = re.sub(r"\$\(find .*\)", "kelson.deb", printed).replace("\\\n", "")
 
         for suite in drivers:
             for file in re.findall(r"\$DRIVER (\S+)", suite.command):
-                (line,) = re.findall(rf"^tests/suites/driver.py ({file} .*)", printed, re.MULTILINE)
-                words = shlex.split(line) + (["--resume"] if suite.resumes else [])
-                with self.subTest(line), mock.patch.object(sys, "argv", words):
-                    self.assertRaises(ArgumentsAccepted, load(SUITES / file).main)
+                lines = re.findall(rf"^tests/suites/driver.py ({file} .*)", printed, re.MULTILINE)
+                self.assertGreaterEqual(len(lines), 2, file)
+                for line in lines:
+                    words = shlex.split(line) + (["--resume"] if suite.resumes else [])
+                    with self.subTest(line), mock.patch.object(sys, "argv", words):
+                        self.assertRaises(ArgumentsAccepted, load(SUITES / file).main)
 
     def test_each_module_loads_and_its_files_exist(self) -> None:
         for file in SUITES.rglob("*.py"):

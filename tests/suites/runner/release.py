@@ -1,0 +1,144 @@
+"""`make suite NAME=release`: the entries of release.toml, all with one build."""
+
+import hashlib
+import os
+import shlex
+import subprocess
+import sys
+import tomllib
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from lib.checkout import REPOSITORY, current_sources, git
+from runner.job import BUILD_SECONDS, MAKE, OPTIONS, PLACES, Job, Request
+from runner.processes import succeeds
+from runner.results import Result, Status
+from runner.table import REFERENCE, Suite, Table, expand
+
+ENTRIES = REPOSITORY / "tests/suites/release.toml"
+WITHOUT_MANUAL = [":!*.md", ":!docs/images"]
+
+
+@dataclass(frozen=True)
+class Entry:
+    suite: Suite
+    assignments: dict[str, str]
+
+
+def read_entries(table: Table) -> dict[str, Entry]:
+    entries = {}
+    for name, row in tomllib.loads(ENTRIES.read_text()).items():
+        suite = table.suites[row.pop("suite", name)]
+        assignments = {key: row.pop(key) for key in list(row) if key.isupper()}
+        entries[name] = Entry(replace(suite, name=name, **row), assignments)
+    return entries
+
+
+def content_digest(with_manual: bool = False) -> str:
+    """Identifies the committed files. An uncommitted change of them gives another digest."""
+    paths = ["--", ".", *([] if with_manual else WITHOUT_MANUAL)]
+    changed = git("--no-optional-locks", "status", "--porcelain", "--untracked-files=all", *paths)
+    return hashlib.sha256(git("ls-files", "--stage", *paths) + changed).hexdigest()
+
+
+def with_assignments(variables: dict[str, str], assignments: dict[str, str]) -> dict[str, str]:
+    """Asks make for the values, because it derives some from others, such as VERSION_PEERS from KUBERNETES."""
+    if not assignments:
+        return variables
+    recipe = "".join(f"$(info {name}=$({name}))" for name in variables)
+    command = [*MAKE.split(), f"--eval=variables: ; @:{recipe}", "variables"]
+    command += [f"{name}={value}" for name, value in assignments.items()]
+    lines = subprocess.check_output(command, text=True, close_fds=False).splitlines()
+    return dict(line.split("=", 1) for line in lines if "=" in line)
+
+
+class Release:
+    def __init__(self, table: Table, request: Request) -> None:
+        self.request = request
+        self.entries = read_entries(table)
+        self.selected = request.given.get("ONLY", "").replace(",", " ").split() or list(self.entries)
+        if unknown := [name for name in self.selected if name not in self.entries]:
+            sys.exit(f"tests/suites/release.toml has no entry {', '.join(unknown)}")
+        # These name folders that the user supplies. Any other variable could make an entry check less.
+        inputs = {found["plain"] for need in table.needs.values() for found in REFERENCE.finditer(need.probe)}
+        if others := request.given.keys() - OPTIONS - PLACES - inputs - {"ONLY", "OLD", "UPSTREAM"}:
+            sys.exit(f"leave out {', '.join(sorted(others))}: tests/suites/release.toml has the arguments of a release")
+
+        self.is_prebuilt = "PROGRAM" in request.given
+        self.profile = "prebuilt" if self.is_prebuilt else request.given.get("PROFILE", "dist")
+        label = request.program_digest[:12] if self.is_prebuilt else self.profile
+        self.folder = request.folder / f"release-{content_digest()[:12]}-{label}"
+        self.program = Path(request.given.get("PROGRAM", self.folder / "kelson"))
+        self.jobs = [ReleaseJob(entry, self) for entry in self.entries.values()]
+        self.selected_jobs = [job for job in self.jobs if job.suite.name in self.selected]
+
+    def build_commands(self) -> list[str]:
+        """The files are copied, because `make released` and other clones overwrite those in the target folder."""
+        if self.program.exists():
+            return []
+        target = shlex.quote(self.request.variables["CARGO_TARGET_DIR"])
+        folder = shlex.quote(str(self.folder))
+        return [
+            # Packages of earlier versions would be taken for these.
+            f"rm -rf {target}/package",
+            f"{MAKE} package package-node PROFILE={self.profile}",
+            f"cp -R {target}/package {folder}",
+            f"cp {target}/{'debug' if self.profile == 'dev' else self.profile}/kelson {folder}/kelson.part",
+        ]
+
+    def build(self) -> None:
+        sources = content_digest()
+        self.folder.mkdir(parents=True, exist_ok=True)
+        if commands := self.build_commands():
+            log = self.folder / "build.log"
+            try:
+                if not succeeds("\n".join(commands), os.environ, log, BUILD_SECONDS):
+                    sys.exit(f"the build has failed; see {log}")
+            except TimeoutError:
+                sys.exit(f"the build has not ended; see {log}")
+            if content_digest() != sources:
+                sys.exit("the sources have changed during the build")
+            self.program.with_suffix(".part").rename(self.program)
+
+
+def require_commit() -> None:
+    if current_sources().changes:
+        sys.exit("a release is checked in a git clone without uncommitted changes; see `git status`")
+
+
+class ReleaseJob(Job):
+    def __init__(self, entry: Entry, release: Release) -> None:
+        suite, request = entry.suite, release.request
+        own = {name: expand(value, request.variables) for name, value in entry.assignments.items()}
+        if suite.uses("NEW"):
+            own["NEW"] = str(release.folder / "package")
+        # On the command line, ONLY selects entries. It is not for their drivers.
+        variables = with_assignments(request.variables, own) | {"ONLY": own.get("ONLY", "")}
+        variables["FIGURES"] = str(release.folder / suite.name)
+        given = {name: value for name, value in request.given.items() if name != "ONLY"}
+        super().__init__(suite, Request(variables, given | own | {"PROGRAM": str(release.program)}, request.minutes))
+
+        if suite.uses("KELSON") or suite.uses("NEW"):
+            self.profile = release.profile
+        self.lacks_packages = suite.uses("NEW") and release.is_prebuilt
+        self.content = content_digest(suite.tests_manual)
+
+    def new_result(self) -> Result:
+        return replace(super().new_result(), content=self.content, changes="")
+
+    def have_sources_changed(self, result: Result) -> bool:
+        return content_digest(self.suite.tests_manual) != result.content
+
+    def accepts(self, result: Result) -> bool:
+        return result.status == Status.PASSED and not result.changes
+
+    def run(self, may_resume: bool) -> Result:
+        if self.lacks_packages:
+            return self.refuse("it tests the packages, which are not built with PROGRAM")
+        if self.have_sources_changed(self.new_result()):
+            return self.refuse("the sources have changed since the check began")
+        return super().run(may_resume)
+
+    def last_result(self) -> Result:
+        """Returns the row of an entry that is not selected."""
+        return self.last_run() or replace(self.new_result(), status=Status.NOT_RUN, reason="ONLY leaves it out")

@@ -146,7 +146,11 @@ impl AdvanceFlags {
 
         let passed = duration_text(advance.advanced_seconds);
         let mut text = format!("{name} has advanced by {passed} in {:.1} s", begun.elapsed().as_secs_f64());
-        text += &format!(", which cost {} USD\n{}", advance.cost.as_deref().unwrap_or("0"), clock.sentence(name));
+        text += &format!(
+            ", at a simulated cost of {} USD\n{}",
+            advance.cost.as_deref().unwrap_or("0"),
+            clock.sentence(name)
+        );
         if !advance.stops.is_empty() {
             let mut table = output::table(["TIMER", "STOPS"]);
             table.add_rows(advance.stops.iter().map(|(timer, stops)| [timer.clone(), stops.to_string()]));

@@ -3,14 +3,14 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`leader`], `reconnecting`, `records` | the election of the region's leader; its keys and records, which are Secrets |
+//! | [`leader`], `reconnecting`, `records` | the election of the leader; its keys and records in Secrets |
 //! | `host` | the objects, members, sleep, backups and logs of the clusters |
 //! | [`agent`] | the first process of a member's pod |
 //! | [`router`] | the one address of all clusters |
 //! | `custom_resource` | clusters as objects of the host |
-//! | `spec`, `membership` | what the region tells the agents; the choice of members, without I/O |
+//! | `spec`, `membership` | the settings of the agents; the choice of members, without I/O |
 //! | `tree`, `bucket` | copies of folders, between pods and in S3 |
-//! | `namespace`, `views`, `names`, `config` | the host's API, what is read of it, names and ports, the chart's values |
+//! | `namespace`, `views`, `names`, `config` | the host's API and objects, names and ports, the chart's values |
 //! | `encoding`, `rpc` | digests, Base64, and the calls between these programs |
 //!
 //! This crate is internal: its items can change in any release.

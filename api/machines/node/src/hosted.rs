@@ -18,10 +18,10 @@ pub const ENDPOINT_ADDRESSES: [Ipv4Addr; 3] =
     [Ipv4Addr::new(240, 0, 0, 1), Ipv4Addr::new(240, 0, 0, 2), Ipv4Addr::new(240, 0, 0, 3)];
 /// It is not 6443, which another API server on the machine may have taken on all addresses.
 pub const ENDPOINT_PORT: u16 = 6445;
-/// Tells these addresses from those that others have given to the loopback link.
+/// Distinguishes these addresses from those that others have given to the loopback link.
 const LABEL: &str = "lo:kelson";
 
-/// Connects to the server at `HOST:PORT`. The router of a hosted cluster is told that name first.
+/// Connects to the server at `HOST:PORT`. The router of a hosted cluster receives that name first.
 pub(crate) async fn connect(address: &str, is_hosted: bool) -> io::Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await?;
     if is_hosted {

@@ -19,7 +19,11 @@ use crate::ranges::{ClusterRanges, list};
 pub fn version(options: &ImportOptions, kubeadm: &KubeadmConfig) -> Result<KubernetesVersion> {
     let release = kubeadm.release();
     let Some(named) = options.version else {
-        ensure!(!release.is_empty(), "the snapshot does not say which version wrote it: add --kubernetes-version");
+        ensure!(
+            !release.is_empty(),
+            "the snapshot does not record the cluster's settings: add --kubernetes-version, --cluster-cidr and \
+             --cluster-domain. An export of Kelson has them in settings.env"
+        );
         return release.parse().context("upgrade the cluster, or name the next version with --kubernetes-version");
     };
     let minor = release.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());

@@ -201,7 +201,11 @@ def main() -> int:
 
     with contextlib.ExitStack() as stack:
         # Each command hashes the program, and some copy it to the machines.
-        kelson = Path(stack.enter_context(tempfile.TemporaryDirectory()), "kelson")
+        prefix = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        kelson = prefix / "bin/kelson"
+        kelson.parent.mkdir()
+        # An installed program finds RocksDB in ../lib.
+        (prefix / "lib").symlink_to(options.kelson.resolve().parent.parent / "lib")
         output("strip", "-o", kelson, options.kelson)
         cluster = Cluster(stack, Programs(kelson, kubernetes, options.peers, etcd, options.debian), logs)
         cluster.install()

@@ -30,6 +30,8 @@ POLL = re.compile(r"/(operations|operationresults|\w*operationstatuses|commandre
 REGIONS = {"centraluseuap": "centralus", "eastus2euap": "eastus2"}
 # Fields whose values the service chooses, and that clients send back.
 ID_FIELDS = {"id", "resourceId", "clientId", "objectId", "principalId", "eTag", "nodeResourceGroup"}
+# The names of machines begin with that of their scale set, which has a random number.
+SCALE_SET = re.compile(r"aks-(\w+)-\d{8}-vmss")
 VERSION = re.compile(r'("(?:kubernetes|orchestrator)Version": ")1\.(\d+)(\.\d+)?"')
 GROUP = re.compile(r"/resourcegroups/(?!MC_)[-\w.]+", re.IGNORECASE)
 POOLED_IDENTITY = re.compile(r"/resourceGroups/(?:e2e-managed-identity-pool|staging-crg-rg)/[\w./]+Identities/[-\w]+")
@@ -80,6 +82,7 @@ class Mapping:
         self.subscription = region.subscription
         self.tenant = region.api.call("GET", region.subscription)["tenantId"]
         self.ids: dict[str, str] = {}
+        self.scale_sets: dict[str, str] = {}
 
         path = f"{region.subscription}/providers/Microsoft.ContainerService/locations/eastus/kubernetesVersions"
         offered = region.api.call("GET", path)["values"]
@@ -100,6 +103,7 @@ class Mapping:
             text = text.replace(recorded, own)
         text = re.sub(r"/subscriptions/[-0-9a-f]{36}", self.subscription, text)
         text = re.sub(r'("tenantI[dD]": ")[-0-9a-f]{36}', rf"\g<1>{self.tenant}", text)
+        text = SCALE_SET.sub(lambda found: self.scale_sets.get(found[1], found[0]), text)
         return VERSION.sub(self.version, text)
 
     def learn(self, recorded: Any, own: Any) -> None:
@@ -154,6 +158,7 @@ class Replay:
         if response.status != exchange.status and not both_succeed:
             raise Diverged(f"{response.status} and not {exchange.status}: {text[:400]}")
         self.mapping.learn(json.loads(exchange.response or "null"), json.loads(text or "null"))
+        self.mapping.scale_sets |= {found[1]: found[0] for found in SCALE_SET.finditer(text)}
         return response.getheader("Azure-AsyncOperation")
 
     def wait(self, url: str) -> None:

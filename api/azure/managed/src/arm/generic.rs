@@ -45,7 +45,10 @@ async fn respond(region: &Arc<Region>, request: &Request) -> ArmResult<Reply> {
             region.delete_resource(&id).await?;
             let is_returned =
                 id.namespace.eq_ignore_ascii_case("Microsoft.Authorization") && !id.is("Microsoft.Authorization/locks");
-            Ok(if is_returned { Reply::ok(resource) } else { Reply::empty(200) })
+            // The clients of AKS take 200 for an error here.
+            let is_binding = id.is("Microsoft.ContainerService/managedClusters/trustedAccessRoleBindings");
+            let status = if is_binding { 204 } else { 200 };
+            Ok(if is_returned { Reply::ok(resource) } else { Reply::empty(status) })
         }
         Method::POST if id.is("Microsoft.Compute/sshPublicKeys/generateKeyPair") => {
             ssh_keys::generate(region, request, &id).await

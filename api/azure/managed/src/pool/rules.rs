@@ -164,9 +164,13 @@ fn complete_size<'a>(pool: &mut Pool, around: &Surroundings<'a>) -> ArmResult<&'
     }
     let ephemeral = (!pool.os_disk_type.is_empty()).then_some(pool.os_disk_type == "Ephemeral");
     let Some(disk) = size.os_disk(around.catalogue, around.location, pool.os_disk_size_gb, ephemeral) else {
+        let capacity = match pool.os_disk_size_gb {
+            0 => String::new(),
+            gb => format!(" with {gb} GB"),
+        };
         let message = format!(
-            "The virtual machine size {} has no room for an OS disk of type {} with {} GB.",
-            size.name, pool.os_disk_type, pool.os_disk_size_gb
+            "The virtual machine size {} has no room for an OS disk of type {}{capacity}. Choose another size or type.",
+            size.name, pool.os_disk_type
         );
         return Err(ArmError::parameter("osDiskType", message));
     };

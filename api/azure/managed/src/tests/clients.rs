@@ -91,3 +91,15 @@ async fn the_roles_of_trusted_access_are_listed() {
     assert_eq!(roles["value"][0]["name"], "backup-operator");
     assert_eq!(roles["value"][0]["rules"][1]["resources"], json!(["configmaps"]));
 }
+
+#[tokio::test]
+async fn a_trusted_access_binding_is_deleted_with_a_status_that_clients_accept() {
+    let api = Api::start().await;
+    api.create(json!({})).await;
+    let binding = format!("{CLUSTER}/trustedAccessRoleBindings/backup");
+    let roles = ["Microsoft.DataProtection/backupVaults/backup-operator"];
+    api.ok("PUT", &binding, json!({"properties": {"roles": roles}})).await;
+
+    assert_eq!(api.code("DELETE", &binding, Value::Null).await, "204");
+    assert_eq!(api.code("GET", &binding, Value::Null).await, "404 ResourceNotFound");
+}

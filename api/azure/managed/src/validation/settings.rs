@@ -113,7 +113,10 @@ fn of_availability_set(cluster: &Cluster, pool: &Pool) -> Option<Violation> {
     }
     let features = [
         (cluster.live_pools().count() > 1, "other pools"),
-        (cluster.network().network_plugin_mode() == "overlay", "the overlay"),
+        (
+            cluster.network().network_plugin_mode() == "overlay",
+            "the overlay, which is the default without a networkPlugin",
+        ),
         (pool.enable_auto_scaling || cluster.is_autoprovisioned(), "autoscaling"),
         (!pool.availability_zones.is_empty(), "zones"),
         (has_trusted_launch(pool), "Trusted Launch"),

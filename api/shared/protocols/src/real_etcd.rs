@@ -1,9 +1,11 @@
 //! A real etcd for tests to compare with: the binary that `KELSON_TEST_ETCD` names, started on a fresh directory.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
@@ -35,7 +37,7 @@ impl RealEtcd {
         static STARTED: AtomicU32 = AtomicU32::new(0);
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let data = std::env::temp_dir().join(format!("kelson-real-etcd-{}-{number}", std::process::id()));
-        let [client, peer] = free_ports();
+        let [client, peer] = [free_port(), free_port()];
         let client = format!("http://127.0.0.1:{client}");
         let peer = format!("http://127.0.0.1:{peer}");
         let process = Command::new(binary)
@@ -92,10 +94,22 @@ impl Drop for RealEtcd {
     }
 }
 
-/// Ports that are free at this moment.
-fn free_ports() -> [u16; 2] {
-    let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
-    listeners.map(|listener| listener.local_addr().expect("a bound address").port())
+/// A port that is free at this moment. None is returned twice, because the etcd that got it may not listen yet.
+fn free_port() -> u16 {
+    static RETURNED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    loop {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        let port = listener.local_addr().expect("a bound address").port();
+        if RETURNED.lock().expect("an insertion does not panic").insert(port) {
+            return port;
+        }
+    }
+}
+
+#[test]
+fn no_port_is_returned_twice() {
+    let ports: BTreeSet<u16> = (0..1000).map(|_| free_port()).collect();
+    assert_eq!(ports.len(), 1000);
 }
 
 /// Whether cluster and storage are of one version in an answer of `/version`. etcd settles on the cluster's first.

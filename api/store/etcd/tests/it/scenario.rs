@@ -133,13 +133,9 @@ async fn real() {
     if std::env::var_os("KELSON_TEST_ETCD").is_none_or(|path| path.is_empty()) {
         return drop(RealEtcd::start(&[]));
     }
-    // Two starts at a time can choose the same free port, and both scenarios would then use one etcd.
-    let starting = tokio::sync::Mutex::new(());
     let actual = each_file(async |story| {
-        let turn = starting.lock().await;
         let start = tokio::task::spawn_blocking(|| RealEtcd::start(&["--unsafe-no-fsync", "--bcrypt-cost", "4"]));
         let etcd = start.await.unwrap().expect("it is there");
-        drop(turn);
         let mut client = Client::connect(etcd.endpoint()).await;
         run_story(&story, async |line| client.say(line).await).await
     });

@@ -75,7 +75,7 @@ pub fn of_nodes(nodes: &[NodeSummary], api_version: &str) -> Vec<Finding> {
 pub fn of_dns(slices: &EndpointSliceList) -> Finding {
     let slices = slices.items();
     if slices.is_empty() {
-        let remedy = "pods cannot resolve names: start the servers without `--disable dns`, or run a DNS server";
+        let remedy = "pods cannot resolve names: run a DNS server, as `kelson server` does without `--disable dns`";
         return Finding::ok("DNS", "there is no Service kube-dns").warn_if(true, remedy);
     }
     let endpoints = slices.iter().flat_map(EndpointSlice::endpoints);

@@ -37,7 +37,7 @@ pub fn run(data_dir: &Path, wal_dir: Option<&Path>, target: &Path) -> Result<()>
 
     print!("{report}");
     let outcome = if report.is_empty() { "nothing is lost" } else { "read the lines above" };
-    println!("Salvaged {keys} keys up to revision {}; {outcome}.", losses.revision);
+    println!("Salvaged {keys} key(s) up to revision {}; {outcome}.", losses.revision);
     println!("The snapshot is at revision {revision} and has no history, so watchers will list again.");
     Ok(())
 }

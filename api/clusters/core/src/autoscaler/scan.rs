@@ -198,7 +198,7 @@ impl<C: Stored> Scanner<C> {
             });
             begun.await?;
             self.planner.added = Some(self.now());
-            let growth = format!("{} {pool} grows by {count} nodes", planned.terms().pool);
+            let growth = format!("{} {pool} grows by {count} node(s)", planned.terms().pool);
             self.log(&format!("ScaleUp: {pending} pending pods, {growth}"));
             growths.push(growth);
         }
@@ -218,7 +218,7 @@ impl<C: Stored> Scanner<C> {
         let term = begun.await?.0.terms().pool;
         self.planner.added = Some(self.now());
         self.log(&format!("ScaleUp: {count} nodes of the size {} are provisioned", offer.size));
-        Ok(format!("{term} {pool} grows by {count} nodes"))
+        Ok(format!("{term} {pool} grows by {count} node(s)"))
     }
 
     fn remove(&mut self, kubernetes: &Kubernetes, observation: &Observation, departures: Vec<Departure>) {

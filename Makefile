@@ -228,7 +228,7 @@ BUILD_VERSION = bash .ci/kubernetes $(OLDER:%=--version %) "$(VERSION_PEERS)"
 # The long suites are the rows of a table, which may use any variable of this file. Only their recipe needs Python.
 SUITE_TABLE := tests/suites/suites.toml
 SUITES := $(shell sed -n 's/^\[driver\.\(.*\)\]$$/\1/p' $(SUITE_TABLE))
-SUITE_VARIABLES = $(sort NAME AGAIN MINUTES PROGRAM PROFILE RESULTS CACHE CARGO_TARGET_DIR ROCKSDB \
+SUITE_VARIABLES = $(sort NAME AGAIN KEEP MINUTES PROGRAM PROFILE RESULTS PACKAGE_VERSION CACHE CARGO_TARGET_DIR ROCKSDB \
 	$(shell grep -oE '[$$][{]?[A-Z_]+' $(SUITE_TABLE) | tr -d '$${'))
 NODE_PROGRAMS := kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
 UPSTREAM_PROGRAMS = $(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
@@ -241,9 +241,10 @@ GUEST_PROFILE = $(if $(NEW),prebuilt,$(if $(filter command,$(origin PROFILE)),$(
 # The runner calls make, so its line also runs under `make -n`, `-q` and `-t`. It then only prints commands.
 DRY_RUN = $(strip $(foreach flag,n q t,$(findstring $(flag),$(firstword -$(MAKEFLAGS)))))
 
-.PHONY: suite $(SUITES)
+.PHONY: suite measurements $(SUITES)
 suite: ## lists the long suites with their last results, or runs some: make suite NAME="h2spec oidc", or NAME=all
-suite $(SUITES):
+measurements: ## writes the results of `make release-check` to the manual
+suite measurements $(SUITES):
 	@python3 -c 'import tomllib' 2>/dev/null || { echo "the suites need Python 3.11 or later as python3"; exit 1; }
 	+@exec python3 -B tests/suites/run.py --goal $@ $(if $(DRY_RUN),--dry-run) \
 		--given '$(strip $(foreach name,$(SUITE_VARIABLES),$(if $(filter command$(if $(filter ARGS ONLY,$(name)), environment),$(origin $(name))),$(name))))' \

@@ -19,6 +19,7 @@ import re
 import signal
 import ssl
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -199,9 +200,9 @@ def create(api: Api, pods: int) -> None:
         )
     wanted = max(1, pods // REPLICAS) * min(pods, REPLICAS)
     while (running := api.running()) < wanted:
-        print(f"\r{running} of {wanted} pods run", end="", flush=True)
+        print(f"\r{running} of {wanted} pods run", end="", file=sys.stderr, flush=True)
         time.sleep(1)
-    print(f"\r{wanted} pods run" + " " * 20)
+    print(f"\r{wanted} pods run" + " " * 20, file=sys.stderr)
 
 
 def load(store: str, pods: list[tuple[bytes, bytes]], rate: int, server: int) -> tuple[float, float]:
@@ -277,7 +278,7 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         reads = sum(viewer.reads for viewer in viewers) / len(viewers) / (WARM_UP + WINDOW)
         print(f"with {len(viewers)} more viewers: {many:.0f} % at {changes:.0f} changes per second")
         print(
-            f"the first viewer costs {one - alone:.1f} % of a core, each further one "
+            f"cost of viewers: the first {one - alone:.1f} % of a core, each further one "
             f"{(many - one) / len(viewers):.1f} %; each reads its page {reads:.1f} times a second"
         )
         page, whole = memory(browser)

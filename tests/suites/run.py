@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
+from measurements.page import publish
 from runner.job import MAKE, OPTIONS, Job, Request
 from runner.needs import provide
 from runner.release import Release, require_commit
@@ -18,7 +19,7 @@ from runner.table import Suite, Table, read_table
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--goal", required=True, help="make's target: `suite`, or the name of one")
+    parser.add_argument("--goal", required=True, help="make's target: `suite`, the name of one, or `measurements`")
     parser.add_argument("--dry-run", action="store_true", help="only print the commands")
     parser.add_argument("--given", default="", help="the names of the variables on make's command line")
     parser.add_argument("variables", nargs="+", metavar="NAME=VALUE")
@@ -34,6 +35,8 @@ def request_of(options: argparse.Namespace) -> Request:
         sys.exit("PROGRAM is built already; leave out PROFILE")
     if given.get("AGAIN", "1") != "1":
         sys.exit("write AGAIN=1 to start from the beginning, or leave it out")
+    if "KEEP" in given and (given["KEEP"], given.get("NAME")) != ("1", "release"):
+        sys.exit("write `make release-check KEEP=1` to keep the passes of earlier commits, or leave KEEP out")
 
     # A command such as `make soak ARGS="--minutes 600"` runs for as long as it asks.
     minutes = given.get("MINUTES", "" if options.goal == "suite" else "0")
@@ -90,7 +93,7 @@ def run_jobs(table: Table, jobs: Sequence[Job], may_resume: bool, keeps_passes: 
     results: dict[Job, Result] = {}
     for job in jobs:
         if may_resume and keeps_passes and (earlier := job.last_run()) and earlier.status == Status.PASSED:
-            print(f"{job.suite.name} has passed with this build; AGAIN=1 repeats it", flush=True)
+            print(f"{job.suite.name} has passed at {earlier.commit[:8]}; AGAIN=1 repeats it", flush=True)
             results[job] = earlier
         elif remedies := provide(table.needs_of(job.needs()).values(), job.variables):
             print(f"{job.suite.name} cannot run:", *remedies, sep="\n    ", flush=True)
@@ -125,7 +128,7 @@ def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
     ran = run_jobs(table, release.selected_jobs, may_resume="AGAIN" not in request.given, keeps_passes=True)
     results: dict[Job, Result] = {job: ran.get(job) or job.last_result() for job in release.jobs}
     has_passed = summarize(results, request)
-    print(f"the figures of `kelson bench` are in {release.folder}")
+    print("`make measurements` writes them to the manual")
     print(f"{sum(job.accepts(result) for job, result in results.items())} of {len(results)} entries have passed")
     return has_passed
 
@@ -135,6 +138,10 @@ def main() -> bool:
     request = request_of(options)
     hide_options()
     table = read_table()
+    if options.goal == "measurements":
+        if not options.dry_run:
+            publish(Release(table, request))
+        return True
     if options.goal == "suite" and "NAME" not in request.given:
         list_suites(table, request)
         return True

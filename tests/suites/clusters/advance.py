@@ -18,7 +18,8 @@ from typing import Any
 
 from clusters.fork_region import Region, Server, started_region
 from lib.control_plane import is_isolated, poll, restart_isolated
-from lib.outcomes import report_checks
+from lib.figures import check_target
+from lib.outcomes import passed
 
 TARGET_SECONDS = 120
 TARGET_DAYS = 30
@@ -110,11 +111,12 @@ def measure(region: Region, days: int, count: int) -> bool:
     assert len(succeeded.names) == len(expected), "a run has had several Jobs"
     assert not advance["unsettled"], advance["unsettled"]
     assert earlier_backups <= backups(region), "the advance has displaced a backup"
+    passed("each run has exactly one Job")
 
     if (days, count) != (TARGET_DAYS, TARGET_CRON_JOBS):
         return True
-    print(f"target: {TARGET_SECONDS} s")
-    return seconds < TARGET_SECONDS
+    what = f"{days} days with {count} hourly CronJobs, in which {len(expected):,} Jobs succeed"
+    return check_target(what, f"{seconds:.0f} s", f"{TARGET_SECONDS} s", seconds < TARGET_SECONDS)
 
 
 def main() -> bool:
@@ -130,7 +132,7 @@ def main() -> bool:
         tempfile.TemporaryDirectory(dir=options.folder) as folder,
         started_region(options.kelson, Path(folder)) as region,
     ):
-        return report_checks([measure(region, options.days, options.cron_jobs)])
+        return measure(region, options.days, options.cron_jobs)
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from typing import Any, NamedTuple
 
 from clusters.fork_region import Refused, Region, Server, started_region
 from lib.control_plane import is_isolated, restart_isolated
-from lib.outcomes import report_checks
+from lib.figures import check_target
 
 FORK_SECONDS = 2.0
 WAKE_SECONDS = 1.0
@@ -121,12 +121,8 @@ def timed(region: Region, work: Callable[[], object]) -> Timing:
 
 def report_times(what: str, times: list[Timing], target: float) -> bool:
     walls, cpu = [one.wall for one in times], statistics.median(one.cpu for one in times)
-    print(
-        f"{what}: median {statistics.median(walls):.2f} s, longest {max(walls):.2f} s of {len(walls)}; "
-        f"{cpu:.2f} s of CPU; load {os.getloadavg()[0]:.1f}; target {target} s",
-        flush=True,
-    )
-    return max(walls) <= target
+    value = f"median {statistics.median(walls):.2f} s, longest {max(walls):.2f} s of {len(walls)}; {cpu:.2f} s of CPU"
+    return check_target(what, value, f"{target:g} s", max(walls) <= target)
 
 
 def time_fork(region: Region, count: int) -> Timing:
@@ -173,7 +169,7 @@ def measure_wake(region: Region, options: argparse.Namespace) -> bool:
         times = [time_wake(region, tier.lower()) for _ in range(options.runs)]
         results.append(report_times(f"wake in the tier {tier}", times, WAKE_SECONDS))
         region.run("delete", tier.lower())
-    return report_checks(results)
+    return all(results)
 
 
 def memory_mib(processes: list[int]) -> float:
@@ -212,19 +208,17 @@ def measure_memory(region: Region, options: argparse.Namespace) -> bool:
         flush=True,
     )
     times = [time_wake(region, "c0") for _ in range(options.runs)]
-    report_times("wake of one of them", times, WAKE_SECONDS)
+    wakes_in_time = report_times(f"wake of one of {options.sleeping} clusters", times, WAKE_SECONDS)
     region.call("POST", "c0/sleep")
     add_all(range(options.sleeping, options.sleeping + options.running))
     time.sleep(options.settle)
     idle, children = timed(region, lambda: time.sleep(IDLE_SECONDS)), region.children()
     assert len(children) == 2 * options.running, f"{len(children)} processes"
     own, clusters = memory_mib([pid]), memory_mib(children)
-    print(
-        f"{options.sleeping} sleeping and {options.running} running clusters: {own + clusters:.0f} MiB "
-        f"(region {own:.0f}, each running cluster {clusters / max(options.running, 1):.0f}), "
-        f"{idle.cpu / idle.wall:.1%} of a core; target {MEMORY_MIB} MiB"
-    )
-    return own + clusters <= MEMORY_MIB
+    what = f"{options.sleeping} sleeping and {options.running} running clusters"
+    parts = f"region {own:.0f}, each running cluster {clusters / max(options.running, 1):.0f}"
+    value = f"{own + clusters:.0f} MiB ({parts}), {idle.cpu / idle.wall:.1%} of a core"
+    return check_target(what, value, f"{MEMORY_MIB} MiB", own + clusters <= MEMORY_MIB) and wakes_in_time
 
 
 PARTS = {"fork": measure_fork, "wake": measure_wake, "memory": measure_memory}
@@ -241,7 +235,7 @@ def main() -> bool:
             started_region(options.kelson, Path(folder)) as region,
         ):
             results.append(PARTS[part](region, options))
-    return report_checks(results)
+    return all(results)
 
 
 if __name__ == "__main__":

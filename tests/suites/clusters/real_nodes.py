@@ -28,6 +28,7 @@ from clusters.real_nodes_webhooks import webhooks
 from clusters.real_vms_region import IMAGE, fetch, output, until
 from lib.control_plane import ADDRESS, poll, running
 from lib.dev_cluster import manifest
+from lib.figures import report_figure
 from lib.images import REGISTRY_SCRIPT
 from lib.outcomes import passed, report_totals
 
@@ -347,12 +348,10 @@ def measure(user: User, runs: int) -> None:
         user.kelson("cluster delete idle")
         times["deletion"].append(time.monotonic() - began)
 
-    print(f"\n{'seconds':24} median   least    most")
     for name, values in times.items():
-        print(f"{name:24}{statistics.median(values):7.1f} {min(values):7.1f} {max(values):7.1f}")
-    print(f"\n{'idle memory (PSS)':24}    MiB")
+        report_figure(name, f"median {statistics.median(values):.1f} s, from {min(values):.1f} to {max(values):.1f} s")
     for name, size in [*sizes.most_common(), ("all", sizes.total())]:
-        print(f"{name:24}{size / 1024:7.0f}")
+        report_figure(f"idle memory (PSS) of {name}", f"{size / 1024:.0f} MiB")
 
 
 def main() -> None:

@@ -32,6 +32,7 @@ from lib.control_plane import (
     running,
     write_kubeconfig,
 )
+from lib.figures import markdown_table, report_table
 from lib.outcomes import checked
 from monitoring import cost
 
@@ -205,8 +206,8 @@ def print_table(runs: dict[str, Run]) -> None:
     heading = ["process", *(f"{TITLES[side]}: {unit}" for side in runs for unit in ("CPU s", "peak MiB"))]
     if len(runs) > 1:
         heading += ["ratio of CPU", "ratio of memory"]
-    print(f"\n| {' | '.join(heading)} |\n|{'---|' * len(heading)}")
 
+    table = []
     rows = {role: [name] for name, role in ROLES.items()} | {"sum": list(PROGRAMS), "nodes, not in the sum": [NODES]}
     for title, names in rows.items():
         totals = {side: run.total(names) for side, run in runs.items()}
@@ -214,7 +215,11 @@ def print_table(runs: dict[str, Run]) -> None:
         if len(runs) > 1:
             pairs = zip(totals[KUBERNETES], totals[KELSON], strict=True)
             cells += [f"{theirs / ours:.1f}" if ours else "-" for theirs, ours in pairs]
-        print(f"| {title} | {' | '.join(cells)} |")
+        table.append([title, *cells])
+    if len(runs) > 1:
+        report_table(heading, table)
+    else:
+        print(f"\n{markdown_table(heading, table)}")
 
     for side, run in runs.items():
         if not run.has_passed:

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from lib.arguments import path_parser
 from lib.checkout import REPOSITORY
 from lib.control_plane import TOKEN, Connection, api_server, is_isolated, link_programs, poll, restart_isolated
+from lib.figures import check_target
 from lib.outcomes import checked
 
 FACTOR = 10
@@ -90,7 +91,7 @@ def server_memory(field: str) -> int:
     sys.exit("the API server has ended")
 
 
-def overload(url: str, flood: list[str], seconds: float) -> bool:
+def overload(kind: str, url: str, flood: list[str], seconds: float) -> bool:
     measured = json.loads(subprocess.check_output([*flood, "-duration=2s"]))
     capacity = (measured.get("200", 0) + measured.get("201", 0)) / 2
     if not capacity:
@@ -101,14 +102,14 @@ def overload(url: str, flood: list[str], seconds: float) -> bool:
         found = dict(zip(PROBES, pool.map(lambda probe: latencies(url, probe, seconds), PROBES.values()), strict=True))
         outcomes = json.loads(process.communicate()[0])
     peak, sent = server_memory("VmHWM"), sum(outcomes.values()) / seconds
-    checks = {f"capacity {capacity:.0f}/s, sent {sent:.0f}/s: {outcomes}": sent >= 0.9 * FACTOR * capacity}
+    checks = [checked(f"capacity {capacity:.0f}/s, sent {sent:.0f}/s: {outcomes}", sent >= 0.9 * FACTOR * capacity)]
     for name, values in found.items():
         p99 = values[math.ceil(0.99 * len(values)) - 1]
-        checks[f"{name}: median {values[len(values) // 2]:.3f} s, p99 {p99:.3f} s"] = p99 < P99_SECONDS
-    checks[f"memory: {before} MiB before, at most {peak} MiB"] = peak - before < GROWTH_MIB
-    for text, holds in checks.items():
-        checked(text, holds)
-    return all(checks.values())
+        value = f"median {values[len(values) // 2]:.3f} s, p99 {p99:.3f} s"
+        checks.append(check_target(f"under {kind}: {name}", value, f"{P99_SECONDS:g} s", p99 < P99_SECONDS))
+    growth = peak - before
+    what = f"under {kind}: growth of the memory"
+    return check_target(what, f"{growth} MiB", f"{GROWTH_MIB} MiB", growth < GROWTH_MIB) and all(checks)
 
 
 def main() -> bool:
@@ -133,7 +134,7 @@ def main() -> bool:
         with api_server(programs, flags) as url:
             prepare(url)
             arguments = [argument.replace("{url}", url) for argument in FLOODS[name]]
-            passed &= overload(url, [str(flood), "-token=flood", *arguments], options.seconds)
+            passed &= overload(name, url, [str(flood), "-token=flood", *arguments], options.seconds)
     return passed
 
 

@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from lib.checkout import build_id
 
@@ -23,11 +23,15 @@ REPORT_VARIABLE = "KELSON_SUITE_REPORT"
 Subject = TypeVar("Subject")
 
 
-def report_totals(*, passed: int = 0, failed: int = 0, known: int = 0, skipped: int = 0) -> None:
-    """Adds to the totals of this run. `known` counts the listed failures, and `failed` the others."""
+def append_to_report(line: dict[str, Any]) -> None:
     if report := os.environ.get(REPORT_VARIABLE):
         with open(report, "a") as file:
-            file.write(json.dumps({"passed": passed, "failed": failed, "known": known, "skipped": skipped}) + "\n")
+            file.write(json.dumps(line) + "\n")
+
+
+def report_totals(*, passed: int = 0, failed: int = 0, known: int = 0, skipped: int = 0) -> None:
+    """Adds to the totals of this run. `known` counts the listed failures, and `failed` the others."""
+    append_to_report({"passed": passed, "failed": failed, "known": known, "skipped": skipped})
 
 
 def checked(what: str, holds: bool) -> bool:

@@ -13,7 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from lib.control_plane import answers, poll, running
-from lib.outcomes import checked
+from lib.figures import check_target
 
 # That of kube-prometheus.
 SCRAPE_SECONDS = 30
@@ -58,4 +58,7 @@ def is_small(samples: Path) -> bool:
 
     percent = 100 * sum(counts[part] for part in PARTS) / len(stacks)
     has_all_parts = all(counts[part] for part in PARTS)
-    return checked(f"scrubbing and metrics take {percent:.2f} % of the CPU", has_all_parts and percent < MAX_PERCENT)
+    value = f"{percent:.2f} % of {len(stacks):,} samples"
+    return check_target(
+        "CPU of scrubbing and metrics", value, f"{MAX_PERCENT} %", has_all_parts and percent < MAX_PERCENT
+    )

@@ -20,7 +20,7 @@ MAKE = "make --no-print-directory"
 # Only a step of a build that hangs takes so long.
 BUILD_SECONDS = 6 * 3600
 # The variables that are for the runner, and those that say where things are. All others are arguments of a suite.
-OPTIONS = {"NAME", "AGAIN", "MINUTES", "PROGRAM", "PROFILE", "RESULTS"}
+OPTIONS = {"NAME", "AGAIN", "KEEP", "MINUTES", "PROGRAM", "PROFILE", "RESULTS"}
 PLACES = {"CACHE", "CARGO_TARGET_DIR", "KUBECTL", "PEERS", "RELEASED", "ROCKSDB"}
 
 

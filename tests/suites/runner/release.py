@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -12,11 +13,15 @@ from pathlib import Path
 from lib.checkout import REPOSITORY, current_sources, git
 from runner.job import BUILD_SECONDS, MAKE, OPTIONS, PLACES, Job, Request
 from runner.processes import succeeds
+from runner.record import read_record
 from runner.results import Result, Status
 from runner.table import REFERENCE, Suite, Table, expand
 
 ENTRIES = REPOSITORY / "tests/suites/release.toml"
-WITHOUT_MANUAL = [":!*.md", ":!docs/images"]
+# Git's patterns for the files that a result does not depend on. A pass stays true when its driver changes later.
+DRIVERS = (":!tests/suites",)
+MANUAL = (":!*.md", ":!docs/images")
+TESTS = (":!tests", ":!fuzz")
 
 
 @dataclass(frozen=True)
@@ -34,11 +39,22 @@ def read_entries(table: Table) -> dict[str, Entry]:
     return entries
 
 
-def content_digest(with_manual: bool = False) -> str:
+def content_digest(*patterns: str) -> str:
     """Identifies the committed files. An uncommitted change of them gives another digest."""
-    paths = ["--", ".", *([] if with_manual else WITHOUT_MANUAL)]
+    paths = ["--", *patterns]
     changed = git("--no-optional-locks", "status", "--porcelain", "--untracked-files=all", *paths)
     return hashlib.sha256(git("ls-files", "--stage", *paths) + changed).hexdigest()
+
+
+def product_digest() -> str:
+    """Identifies the sources of the packages. Two Go modules of the tests set the versions of the node's programs."""
+    modules = content_digest("tests/upstream/go.mod", "tests/peers/containerd/go.mod")
+    return hashlib.sha256(f"{content_digest(*MANUAL, *TESTS)} {modules}".encode()).hexdigest()
+
+
+def describe_machine() -> str:
+    model = re.search(r"^model name\s*: (.+)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
+    return f"{len(os.sched_getaffinity(0))} cores of {model[1] if model else os.uname().machine}"
 
 
 def with_assignments(variables: dict[str, str], assignments: dict[str, str]) -> dict[str, str]:
@@ -67,7 +83,9 @@ class Release:
         self.is_prebuilt = "PROGRAM" in request.given
         self.profile = "prebuilt" if self.is_prebuilt else request.given.get("PROFILE", "dist")
         label = request.program_digest[:12] if self.is_prebuilt else self.profile
-        self.folder = request.folder / f"release-{content_digest()[:12]}-{label}"
+        self.product = product_digest()
+        self.folder = request.folder / f"release-{self.product[:12]}-{label}"
+        self.record = read_record()
         self.program = Path(request.given.get("PROGRAM", self.folder / "kelson"))
         self.jobs = [ReleaseJob(entry, self) for entry in self.entries.values()]
         self.selected_jobs = [job for job in self.jobs if job.suite.name in self.selected]
@@ -87,7 +105,6 @@ class Release:
         ]
 
     def build(self) -> None:
-        sources = content_digest()
         self.folder.mkdir(parents=True, exist_ok=True)
         if commands := self.build_commands():
             log = self.folder / "build.log"
@@ -96,7 +113,7 @@ class Release:
                     sys.exit(f"the build has failed; see {log}")
             except TimeoutError:
                 sys.exit(f"the build has not ended; see {log}")
-            if content_digest() != sources:
+            if product_digest() != self.product:
                 sys.exit("the sources have changed during the build")
             self.program.with_suffix(".part").rename(self.program)
 
@@ -121,13 +138,49 @@ class ReleaseJob(Job):
         if suite.uses("KELSON") or suite.uses("NEW"):
             self.profile = release.profile
         self.lacks_packages = suite.uses("NEW") and release.is_prebuilt
-        self.content = content_digest(suite.tests_manual)
+        self.entry = entry
+        self.release = release
+        self.content = self.current_content()
+
+    def current_content(self) -> str:
+        """An entry that is given the built program does not depend on the sources of cargo's tests."""
+        suite = self.suite
+        files = product_digest()
+        if suite.tests_manual:
+            files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
+        elif suite.is_target or not (suite.uses("KELSON") or suite.uses("NEW")):
+            files += content_digest(*MANUAL, *DRIVERS)
+        return hashlib.sha256(f"{files} {suite.command} {self.entry.assignments}".encode()).hexdigest()
 
     def new_result(self) -> Result:
-        return replace(super().new_result(), content=self.content, changes="")
+        return replace(
+            super().new_result(),
+            content=self.content,
+            changes="",
+            product=self.release.product,
+            version=self.variables["PACKAGE_VERSION"],
+            machine=describe_machine(),
+        )
+
+    def history(self) -> list[Result]:
+        recorded = self.release.record.get(self.suite.name)
+        return sorted([*filter(None, [recorded]), *super().history()], key=lambda result: result.began)
+
+    def last_of_version(self) -> Result | None:
+        """Returns the last run that has ended with this version and profile, also of other sources."""
+        ended = [one for one in self.history() if one.status not in (Status.STARTED, Status.INTERRUPTED)]
+        wanted = (self.variables["PACKAGE_VERSION"], self.profile, "")
+        return next((one for one in reversed(ended) if (one.version, one.profile, one.changes) == wanted), None)
+
+    def last_run(self) -> Result | None:
+        """With KEEP, a pass outlives a change of the sources. Figures do not, so that all are of one program."""
+        if (same := super().last_run()) or "KEEP" not in self.request.given:
+            return same
+        last = self.last_of_version()
+        return last if last and not last.figures else None
 
     def have_sources_changed(self, result: Result) -> bool:
-        return content_digest(self.suite.tests_manual) != result.content
+        return self.current_content() != result.content
 
     def accepts(self, result: Result) -> bool:
         return result.status == Status.PASSED and not result.changes

@@ -1,6 +1,7 @@
 """`make suite NAME=release` from outside, with a script in place of the compiled program."""
 
 import re
+import shutil
 
 from runner.run_test import TABLE, CheckoutTest
 
@@ -17,6 +18,10 @@ SUITES = f"""
 [driver.packaged]
 minutes = 1
 command = '[ -d "$NEW" ]; {PASS}'
+
+[driver.measured]
+minutes = 1
+command = '"$KELSON"; echo "speed: 7 per second" | tests/suites/report.py figures /dev/stdin'
 
 [driver.versioned]
 minutes = 1
@@ -56,6 +61,45 @@ class ReleaseTest(CheckoutTest):
         self.commit()
         self.assertEqual(self.started(), everything)
         self.assertEqual(self.trace(), "<dist><release><dist>")
+
+    def test_a_change_of_tests_repeats_only_the_entries_that_compile_them(self) -> None:
+        self.define("program = {}", "inner = {}")
+        self.check()
+        for file, repeated in (("tests/suites/new.py", []), ("tests/new.rs", ["inner"])):
+            (self.checkout / file).touch()
+            self.commit()
+            self.assertEqual(self.started(), repeated)
+        self.assertEqual(self.trace(), "<dist>")
+
+    def test_other_arguments_repeat_an_entry(self) -> None:
+        self.define('good = { ARGS = "few" }')
+        self.check()
+        (self.checkout / "tests/suites/release.toml").write_text('good = { ARGS = "all" }')
+        self.commit()
+        self.assertEqual(self.started(), ["good"])
+
+    def test_passes_can_outlive_a_fix_but_figures_cannot(self) -> None:
+        self.define("program = {}", "measured = {}")
+        self.check()
+        (self.checkout / "fix.rs").touch()
+        self.commit()
+        self.assertEqual(self.started("KEEP=1"), ["measured"])
+        (self.checkout / "Cargo.toml").write_text('version = "9.0.0"')
+        self.commit()
+        self.assertEqual(self.started("KEEP=1"), ["program", "measured"])
+
+    def test_another_machine_resumes_from_the_record(self) -> None:
+        self.define('overload = { suite = "measured" }', "good = {}")
+        (self.checkout / "docs/reference").mkdir(parents=True)
+        self.assertIn("no results", self.make("measurements", succeeds=False))
+        self.check("ONLY=overload", succeeds=False)
+        self.make("measurements")
+        self.assertIn("| speed | 7 per second |", (self.checkout / "docs/reference/measurements.md").read_text())
+        self.assertNotIn(str(self.cache), (self.checkout / "tests/suites/measurements/results.json").read_text())
+
+        self.commit()
+        shutil.rmtree(self.cache / "suites")
+        self.assertEqual(self.started(), ["good"])
 
     def test_it_goes_on_after_a_failure_and_repeats_only_that(self) -> None:
         self.define('any = { ONLY = "false" }', "good = {}")

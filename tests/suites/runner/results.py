@@ -3,9 +3,10 @@
 import json
 import re
 import sys
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from pathlib import Path
+from typing import Any
 
 
 class Status(StrEnum):
@@ -45,6 +46,13 @@ class Result:
     log: str = ""
     # In the check of a release, a digest of the files that count. The result holds for each commit that has them.
     content: str = ""
+    # In that check also the digest of the program's sources, its version, and the processor.
+    product: str = ""
+    version: str = ""
+    machine: str = ""
+    figures: list[dict[str, Any]] = field(default_factory=list)
+    # SVG documents by file name.
+    plots: dict[str, str] = field(default_factory=dict)
 
     @property
     def build(self) -> str:
@@ -55,15 +63,21 @@ class Result:
         return f"{self.passed} of {self.passed + self.failed + self.known}"
 
     def repeats(self, other: "Result") -> bool:
-        return (self.build, self.command) == (other.build, other.command)
+        # `content` covers the command, without the paths of one machine.
+        return self.build == other.build and (bool(self.content) or self.command == other.command)
 
     def add_report(self, report: str) -> None:
-        """Adds the lines that `report_totals` has written."""
-        for totals in map(json.loads, report.splitlines()):
-            self.passed += totals["passed"]
-            self.failed += totals["failed"]
-            self.known += totals["known"]
-            self.skipped += totals["skipped"]
+        """Adds the lines that `append_to_report` has written."""
+        for line in map(json.loads, report.splitlines()):
+            if "figure" in line:
+                self.figures.append(line["figure"])
+            elif "plot" in line:
+                self.plots |= line["plot"]
+            else:
+                self.passed += line["passed"]
+                self.failed += line["failed"]
+                self.known += line["known"]
+                self.skipped += line["skipped"]
 
     def add_output(self, output: str, patterns: dict[str, str]) -> None:
         """Adds the totals that another project's test runner has printed."""

@@ -62,8 +62,8 @@ class CheckoutTest(unittest.TestCase):
         self.cache = Path(self.enterContext(tempfile.TemporaryDirectory()))
         self.checkout = self.cache / "checkout"
         suites = self.checkout / "tests/suites"
-        for name in ("lib", "runner"):
-            shutil.copytree(REPOSITORY / "tests/suites" / name, suites / name)
+        for name in ("lib", "runner", "measurements"):
+            shutil.copytree(REPOSITORY / "tests/suites" / name, suites / name, ignore=shutil.ignore_patterns("*.json"))
         for name in ("tests/suites/run.py", "tests/suites/report.py", ".gitignore"):
             shutil.copy(REPOSITORY / name, self.checkout / name)
         inner = '\ninner:\n\t@echo "7 tests of $(PROGRAM)"\n'

@@ -23,6 +23,7 @@ SUITES = TABLE.parent
 NO_LONG_CHECKS = {
     *("run", "help", "install", "package", "package-node", "envtest-assets", "release", "released"),
     *("editor", "screenshots", "vectors", "languages", "generate", "lint", "manual", "suite", "release-check"),
+    "measurements",
     # `test-long` and `benchmarks` include these.
     *("test-slow", "bench"),
 }

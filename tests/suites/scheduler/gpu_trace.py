@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from lib.control_plane import Connection, is_isolated, poll, restart_isolated, running
+from lib.figures import report_figure
 from lib.outcomes import report_totals
 
 ADDRESS = "127.0.0.1:6443"
@@ -153,10 +154,10 @@ def measure(client: Client, pid: int, options: argparse.Namespace) -> None:
 
     pending = {pod["metadata"]["name"] for pod in client.items(unbound)}
     large = {name for name, pod in pods.items() if pod["num_gpu"] == "8"}
-    print(f"pods bound         {len(pods) - len(pending)} of {len(pods)} in {seconds:.1f} s")
-    print(f"those with 8 GPUs  {len(large - pending)} of {len(large)}")
-    print(f"GPUs allocated     {100 * allocated_millis(client.items(CLAIMS)) / capacity:.1f} %")
-    print(f"CPU for each pod   {1000 * cpu / len(pods):.2f} ms")
+    report_figure("pods bound", f"{len(pods) - len(pending)} of {len(pods)} in {seconds:.1f} s")
+    report_figure("those with 8 GPUs", f"{len(large - pending)} of {len(large)}")
+    report_figure("GPUs allocated", f"{100 * allocated_millis(client.items(CLAIMS)) / capacity:.1f} %")
+    report_figure("CPU for each pod", f"{1000 * cpu / len(pods):.2f} ms")
     report_totals(passed=1)
 
 

@@ -30,7 +30,7 @@ from lib.control_plane import (
     restart_isolated,
     running,
 )
-from lib.outcomes import checked
+from lib.figures import check_target
 
 NODES = 4
 NODE_GPUS = 8
@@ -93,8 +93,8 @@ def total_time(options: argparse.Namespace) -> list[bool]:
         queued, _ = replay_all(options.kelson, files, "queues")
         ratio = queued["seconds"] / without["seconds"]
         losses = f"{queued['all']['preemptions']} evictions, {queued['lostGpuHours']:.0f} GPU hours lost"
-        what = f"a job every {seconds_between} s: queues take {ratio:.3f} times as long ({losses})"
-        results.append(checked(f"{what}; at most {MAX_TOTAL_TIME}", ratio <= MAX_TOTAL_TIME))
+        what = f"time until 3,000 jobs have ended, against no queues, with a job every {seconds_between} s"
+        results.append(check_target(what, f"{ratio:.3f} times; {losses}", f"{MAX_TOTAL_TIME}", ratio <= MAX_TOTAL_TIME))
     return results
 
 
@@ -108,8 +108,9 @@ def backlog(options: argparse.Namespace) -> list[bool]:
             times.append(min(replay_all(options.kelson, files, profile)[1] for _ in range(options.runs)))
         start, small, large = times
         ratio = (large - start) / (small - start)
-        what = f"{profile}: ten times the backlog takes {ratio:.1f} times the CPU ({small:.3f} s, {large:.3f} s)"
-        results.append(checked(f"{what}; at most {MAX_BACKLOG}", ratio <= MAX_BACKLOG))
+        what = f"CPU time of a replay with 3,000 waiting jobs against 300, profile `{profile}`"
+        value = f"{ratio:.1f} times ({small:.3f} s, {large:.3f} s)"
+        results.append(check_target(what, value, f"{MAX_BACKLOG}", ratio <= MAX_BACKLOG))
     return results
 
 
@@ -117,8 +118,8 @@ def packing(options: argparse.Namespace) -> list[bool]:
     files = [options.trace / name for name in ("openb_node_list_gpu_node.csv", "openb_pod_list_default.csv")]
     runs, _ = replay(options.kelson, *files, "--profile=packing", "--fill=130", "--seeds=10")
     allocated = sum(run["finalAllocated"]["gpu"] for run in runs) / len(runs)
-    what = f"packing allocates {allocated:.2f} % of the GPUs; at least {MIN_PACKING}"
-    return [checked(what, allocated >= MIN_PACKING)]
+    what = "GPUs of Alibaba's trace that packing allocates"
+    return [check_target(what, f"{allocated:.2f} %", f"at least {MIN_PACKING} %", allocated >= MIN_PACKING)]
 
 
 class ControlPlane:
@@ -221,8 +222,9 @@ def cpu_for_ended_pod(options: argparse.Namespace, waiting: int) -> float:
 
 def ended_pod(options: argparse.Namespace) -> list[bool]:
     small, large = (1000 * cpu_for_ended_pod(options, waiting) for waiting in (200, 2000))
-    what = f"an ended pod takes {large / small:.1f} times the CPU with 2,000 gangs ({small:.1f} ms, {large:.1f} ms)"
-    return [checked(f"{what}; at most {MAX_ENDED_POD}", large / small <= MAX_ENDED_POD)]
+    what = "CPU time of the control plane for a pod that ends, with 2,000 waiting gangs against 200"
+    value = f"{large / small:.1f} times ({small:.1f} ms, {large:.1f} ms)"
+    return [check_target(what, value, f"{MAX_ENDED_POD}", large / small <= MAX_ENDED_POD)]
 
 
 BENCHMARKS: dict[str, Callable[[argparse.Namespace], list[bool]]] = {

@@ -14,6 +14,7 @@ from kubernetes.integration import WITH_STORE, CombinedPackage
 from kubernetes.integration_sources import KUBERNETES
 from lib.checkout import build_id
 from lib.control_plane import isolated, link_programs
+from lib.figures import report_figure, report_plot
 from lib.go_modules import Workspace
 from lib.outcomes import report_totals, rows
 from lib.releases import UPSTREAM
@@ -122,10 +123,14 @@ def main() -> bool:
     if not comparisons:
         sys.exit("\n".join([*notes, "no test case was measured"]))
 
-    ending = "\n".join(["", *summary(comparisons), *notes, ""])
-    table = [HEADING, *(f"{one.row()}  {one.size}" for one in comparisons), ending]
+    ratios = summary(comparisons)
+    for what, value in ratios.items():
+        report_figure(what, value)
+    ending = "\n".join(["", "~: the rest of the backlog was extrapolated at the time cap", *notes, ""])
+    table = [HEADING, *(f"{one.row()}  {one.size}" for one in comparisons), *map(": ".join, ratios.items()), ending]
     (bench.folder / "table.txt").write_text("\n".join(table))
     (bench.folder / "plot.svg").write_text(plot(comparisons))
+    report_plot(bench.folder / "plot.svg", "scheduler-perf.svg")
     print(f"{ending}table.txt with the sizes, plot.svg and the logs are in {bench.folder}")
     return len(comparisons) == len(runnable)
 

@@ -61,17 +61,16 @@ class Comparison:
         return f"{self.case:54}{self.kelson.pods:6}{rates}{self.ratio:7.1f}{cpu}{self.cpu_ratio:7.1f}{server}"
 
 
-def summary(comparisons: Sequence[Comparison]) -> list[str]:
-    def line(title: str, ratios: dict[str, float]) -> str:
+def summary(comparisons: Sequence[Comparison]) -> dict[str, str]:
+    def spread(ratios: dict[str, float]) -> str:
         lowest = min(ratios, key=ratios.__getitem__)
         median = statistics.median(ratios.values())
-        return f"{title} in {len(ratios)} cases: median {median:.1f}, minimum {ratios[lowest]:.1f} ({lowest})"
+        return f"median {median:.1f} of {len(ratios)} cases, minimum {ratios[lowest]:.1f} ({lowest})"
 
-    return [
-        line("ratio of pods/s", {one.case: one.ratio for one in comparisons}),
-        line("ratio of the scheduler's CPU", {one.case: one.cpu_ratio for one in comparisons}),
-        "~: the rest of the backlog was extrapolated at the time cap",
-    ]
+    return {
+        "ratio of pods/s": spread({one.case: one.ratio for one in comparisons}),
+        "ratio of the scheduler's CPU": spread({one.case: one.cpu_ratio for one in comparisons}),
+    }
 
 
 def plot(comparisons: Sequence[Comparison]) -> str:

@@ -22,8 +22,8 @@ from pathlib import Path
 
 from lib.arguments import absolute, enter_lab, machine_parser, require_root
 from lib.control_plane import is_isolated, poll
+from lib.figures import check_target
 from lib.machines import NETWORKS, Machine
-from lib.outcomes import checked
 from servers import web_application
 from servers.ha_cluster import LIFETIME_SECONDS, MOVING_STEPS, NODE, SERVER, Cluster, Feature, Step, Writer
 from servers.ha_dual_stack import DualStack
@@ -186,8 +186,9 @@ def run_step(step: Step, cluster: Cluster, writers: list[Writer]) -> bool:
     outages = {writer.name: writer.longest_outage(started) for writer in writers}
     is_short = (outages[api.name] if step in MOVING_STEPS else max(outages.values())) <= MAX_OUTAGE_SECONDS
     shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in outages.items())
+    target = f"{MAX_OUTAGE_SECONDS:g} s between two writes{' to the API' if step in MOVING_STEPS else ''}"
     title = f"{step.__name__.replace('_', ' ')} ({time.monotonic() - started:.0f} s)"
-    return checked(f"{title}; longest time between two writes: {shown}", is_short)
+    return check_target(title, shown, target, is_short)
 
 
 def run(cluster: Cluster) -> bool:

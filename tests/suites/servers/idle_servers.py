@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from lib.arguments import path_parser, require_root
 from lib.control_plane import TOKEN, answers, install_from_conda, is_isolated, poll, restart_isolated
+from lib.figures import report_table
 from lib.machines import Lab, Machine
 from lib.outcomes import report_totals
 
@@ -119,11 +120,12 @@ def measure(options: argparse.Namespace, stack: contextlib.ExitStack) -> None:
     after = [usage(*row) for row in rows.values()]
     for program in ("kube-controller-manager", "kube-scheduler"):
         print(f"{program}: {peer.run(options.results / 'kubernetes/bin' / program, '--version').strip()}")
-    print("\n| processes | resident memory | CPU, of one core | disk writes |\n|---|---|---|---|")
+    table = []
     for name, first, last in zip(rows, before, after, strict=True):
         cpu = 100 * (last.cpu_seconds - first.cpu_seconds) / options.seconds
         written = (last.written_bytes - first.written_bytes) / options.seconds / 1024
-        print(f"| {name} | {last.resident_bytes >> 20} MiB | {cpu:.2f} % | {written:.1f} KiB/s |")
+        table.append([name, f"{last.resident_bytes >> 20} MiB", f"{cpu:.2f} %", f"{written:.1f} KiB/s"])
+    report_table(["processes", "resident memory", "CPU, of one core", "disk writes"], table)
     report_totals(passed=len(rows))
 
 

@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from lib.figures import report_figure, report_plot
 from lib.outcomes import report_checks
 
 NEVER_RESTARTED = ("server-1", "worker-1")
@@ -154,12 +155,14 @@ def report(folder: Path) -> bool:
         Sample(float(second), machine, role, measure, float(value)) for second, machine, role, measure, value in rows
     ]
     (folder / "soak.svg").write_text(plot(samples))
+    report_plot(folder / "soak.svg", "server-soak.svg")
 
     verdicts = judge(samples)
     header = f"{'measure':30}{'machine':10}{'role':8}{'base':>9}{'last':>9}{'change':>9}{'limit':>9}"
     table = "\n".join([header, *(verdict.row() for verdict in verdicts)])
     (folder / "table.txt").write_text(f"{table}\n")
     print(table, flush=True)
+    report_figure("flat series", f"{sum(verdict.is_flat for verdict in verdicts)} of {len(verdicts)}")
     return report_checks([verdict.is_flat for verdict in verdicts])
 
 

@@ -36,6 +36,7 @@ from lib.control_plane import (
     running,
 )
 from lib.etcd_releases import RELEASES, EtcdRelease, install
+from lib.figures import report_figure
 from lib.machines import Lab, Machine, Service
 from lib.outcomes import passed
 
@@ -322,7 +323,8 @@ def move(stores: Stores, release: EtcdRelease, stack: contextlib.ExitStack) -> N
     there, back = longest_pause(times, begun, turned), longest_pause(times, turned, time.monotonic())
     assert there / load.slowdown < MAX_PAUSE_SECONDS and back / load.slowdown < MAX_BACK_PAUSE_SECONDS, (there, back)
     pauses = f"{there:.2f} s in the cut-over and {back:.2f} s on the way back"
-    passed(f"{stores.release}: the longest pause of a writer is {pauses}; {len(load.refused)} requests have failed")
+    report_figure(f"longest pause of a writer, etcd {stores.release}", pauses)
+    passed(f"{stores.release}: the pauses are short; {len(load.refused)} requests have failed")
 
     Connection(url, TOKEN).send("POST", CONFIG_MAPS, {"metadata": {"name": "end"}})
     assert load.acknowledged.items() <= watched.result().items()

@@ -1,0 +1,1 @@
+"""Generates docs/reference/measurements.md from the results of `make release-check`."""

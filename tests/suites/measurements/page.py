@@ -1,0 +1,132 @@
+"""Fills template.md with results.
+
+`{{NAME...}}` stands for the figures of these entries of release.toml, `{{build}}` for the commit and the machine, and
+`{{suites}}` for the totals of all entries. A line with a plot stays only if the figures before it were measured.
+"""
+
+import re
+import sys
+import textwrap
+import tomllib
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from lib.checkout import REPOSITORY
+from lib.figures import markdown_table
+from measurements.benchmarks import COMMANDS, Table
+from runner.record import RECORD, write_record
+from runner.release import Release
+from runner.results import Result, Status
+
+TEMPLATE = Path(__file__).with_name("template.md")
+NOTES = Path(__file__).with_name("notes.toml")
+PAGE = REPOSITORY / "docs/reference/measurements.md"
+IMAGES = REPOSITORY / "docs/images"
+PLACEHOLDER = re.compile(r"\{\{(?P<names>[^}]+)\}\}(?P<plot>\n\n!\[.*)?")
+
+
+def paragraph(text: str) -> str:
+    return textwrap.fill(text, 120, break_on_hyphens=False)
+
+
+def listed(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
+
+
+def tables_of(result: Result) -> Iterator[Table]:
+    for figure in result.figures:
+        if "rows" in figure:
+            yield Table(**figure)
+        else:
+            ((command, report),) = figure.items()
+            yield from COMMANDS[command](report)
+
+
+class Page:
+    def __init__(self, entries: list[str], results: dict[str, Result]) -> None:
+        self.entries = entries
+        self.results = results
+        by_time = sorted(results.values(), key=lambda result: result.began)
+        # The page is about the program that ran last. Its first result has the earliest commit with those sources.
+        self.current = {result.suite: result for result in by_time if result.product == by_time[-1].product}
+        self.first = next(iter(self.current.values()))
+
+    def build(self) -> str:
+        machines = " or ".join(sorted({result.machine for result in self.current.values() if result.figures}))
+        return paragraph(
+            f"The figures are of Kelson {self.first.version} at commit {self.first.commit[:8]}, as `make release` "
+            f"compiles it, on {machines or self.first.machine}."
+        )
+
+    def figures(self, names: list[str], plot: str) -> str:
+        """Tables with the same heading become one."""
+        measured = [self.current[name] for name in names if name in self.current and self.current[name].figures]
+        merged = defaultdict(list)
+        for result in measured:
+            for table in tables_of(result):
+                merged[tuple(table.heading)] += table.rows
+
+        parts = [markdown_table(heading, rows) for heading, rows in merged.items() if rows]
+        if failed := [result.suite for result in measured if result.status != Status.PASSED]:
+            parts.append(f"A check of {listed(failed)} has failed.")
+        if missing := [name for name in names if name not in {result.suite for result in measured}]:
+            parts.append(paragraph(f"This build has no figures from {listed(missing)}."))
+        return "\n\n".join(parts) + (plot if measured else "")
+
+    def suites(self) -> str:
+        notes = tomllib.loads(NOTES.read_text())
+        rows = []
+        for name in filter(self.results.__contains__, self.entries):
+            result = self.results[name]
+            status = result.status if result.status == Status.PASSED else f"**{result.status}**"
+            if name not in self.current:
+                status += f" at {result.commit[:8]}"
+            totals = result.totals + (f", and {result.skipped} skipped" if result.skipped else "")
+            rows.append([f"`{name}`", status, totals, notes["scope"].get(name, "")])
+
+        passes = Counter(row[1].startswith(Status.PASSED) for row in rows)
+        absent = [name for name in self.entries if name not in self.results]
+        parts = [
+            f"Of {len(self.entries)} entries, {passes[True]} have passed, {passes[False]} have failed, "
+            f"and {len(absent)} have not run.",
+            markdown_table(["entry", "result", "checks", "scope"], rows),
+        ]
+        if absent:
+            parts.append(paragraph(f"These have not run with this version: {listed(absent)}."))
+        if earlier := [name for name in absent if name in notes["earlier"]]:
+            rows = [[f"`{name}`", notes["earlier"][name], notes["scope"].get(name, "")] for name in earlier]
+            parts.append("Some of them have totals from development builds of earlier commits:")
+            parts.append(markdown_table(["entry", "checks", "scope"], rows))
+        return "\n\n".join(parts)
+
+    def render(self) -> str:
+        def replacement(found: re.Match[str]) -> str:
+            match found["names"].split():
+                case ["build"]:
+                    return self.build()
+                case ["suites"]:
+                    return self.suites()
+                case names:
+                    return self.figures(names, found["plot"] or "")
+
+        return PLACEHOLDER.sub(replacement, TEMPLATE.read_text())
+
+
+def publish(release: Release) -> None:
+    """Adds this machine's results to the record, and writes the page and its plots."""
+    if release.profile != "dist":
+        sys.exit("the manual has the results of the packages' build; leave out PROFILE and PROGRAM")
+    last = (job.last_of_version() for job in release.jobs)
+    results = {result.suite: result for result in last if result}
+    if not results:
+        sys.exit("this version has no results; run `make release-check`")
+
+    page = Page(list(release.entries), results)
+    text = page.render()
+    for result in page.current.values():
+        for name, plot in result.plots.items():
+            (IMAGES / name).write_text(plot)
+    write_record(results.values())
+    PAGE.write_text(text)
+    print(f"{len(results)} of {len(release.entries)} entries have results; commit {RECORD}, {PAGE} and the plots")

@@ -230,7 +230,7 @@ async fn dispatch(mut options: Cluster) -> Result<()> {
             Command::Delete(delete) if delete.all || delete.ignore_not_found => print_deleted(&of_root, format),
             _ => {
                 let create = cluster_command(&folder, group.unwrap_or(DEFAULT_GROUP), "create NAME");
-                bail!("there is no cluster in {}: create one with `{create}`", folder.display())
+                bail!("there is no cluster in {}: create one with `{create}`, or pass its --data-dir", folder.display())
             }
         };
     };

@@ -42,7 +42,7 @@ fn find(data_dir: Option<&Path>, cluster: Option<&str>) -> Result<(String, PathB
     };
     let mut found = stores(&folder);
     let names: Vec<String> = found.iter().map(|(id, _)| cluster_name(id).to_owned()).collect();
-    ensure!(!found.is_empty(), "no cluster in {} has logs yet", folder.display());
+    ensure!(!found.is_empty(), "no cluster in {} has logs yet; --data-dir selects another folder", folder.display());
     if let Some(wanted) = cluster {
         found.retain(|(id, _)| cluster_name(id).eq_ignore_ascii_case(wanted));
     }

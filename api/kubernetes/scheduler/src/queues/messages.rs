@@ -22,14 +22,14 @@ pub fn describe(queue: &str, wait: &Wait) -> (&'static str, String) {
         Wait::Limit(name, at) => (
             "OverLimit",
             format!(
-                "the job would pass spec.resources.{}.limit of {name} (0 if not set, -1 for none)",
+                "the job would exceed spec.resources.{}.limit of {name} (0 if not set, -1 for none)",
                 RESOURCE_NAMES[*at]
             ),
         ),
         Wait::Quota(name, at) => (
             "NonPreemptibleOverQuota",
             format!(
-                "the job is not preemptible, and would pass spec.resources.{}.quota of {name}",
+                "the job is not preemptible, and would exceed spec.resources.{}.quota of {name}",
                 RESOURCE_NAMES[*at]
             ),
         ),

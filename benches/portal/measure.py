@@ -251,7 +251,7 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         pods = Store(store).pods()
         # The portal follows a table for a minute after its last viewer, so this comes first.
         alone, changes = load(store, pods, options.rate, server.pid)
-        print(f"without a viewer: {alone:.0f} % of a core at {changes:.0f} changes per second")
+        print(f"without a viewer: {alone:.0f} % of a core, scaled from {changes:.0f} to {options.rate} changes/s")
 
         connection = http.client.HTTPConnection(address)
         connection.request("GET", link.split(address, 1)[1])
@@ -270,13 +270,13 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         print(f"scrolling: {browser.eval(FRAMES):.0f} frames per second")
 
         one, changes = load(store, pods, options.rate, server.pid)
-        print(f"with the browser: {one:.0f} % at {changes:.0f} changes per second")
+        print(f"with the browser: {one:.0f} %, scaled from {changes:.0f} changes/s")
         viewers = [Viewer(address, cookie) for _ in range(options.viewers)]
         for viewer in viewers:
             viewer.start()
         many, changes = load(store, pods, options.rate, server.pid)
         reads = sum(viewer.reads for viewer in viewers) / len(viewers) / (WARM_UP + WINDOW)
-        print(f"with {len(viewers)} more viewers: {many:.0f} % at {changes:.0f} changes per second")
+        print(f"with {len(viewers)} more viewers: {many:.0f} %, scaled from {changes:.0f} changes/s")
         print(
             f"cost of viewers: the first {one - alone:.1f} % of a core, each further one "
             f"{(many - one) / len(viewers):.1f} %; each reads its page {reads:.1f} times a second"

@@ -32,7 +32,7 @@ from lib.control_plane import (
     running,
     write_kubeconfig,
 )
-from lib.figures import markdown_table, report_table
+from lib.figures import markdown_table, report_figure, report_table
 from lib.outcomes import checked
 from monitoring import cost
 
@@ -223,7 +223,7 @@ def print_table(runs: dict[str, Run]) -> None:
 
     for side, run in runs.items():
         if not run.has_passed:
-            print(f"\nThe test has failed on {TITLES[side]}, so its figures may be of a part of the load.")
+            report_figure(f"the test on {TITLES[side]}", "failed, so its figures may be of a part of the load")
 
 
 def parse_arguments() -> argparse.Namespace:

@@ -79,7 +79,16 @@ def load(report: Any) -> list[Table]:
         missed = ", ".join(objective["name"] for objective in side["objectives"] if not objective["is_kept"])
         figures = [report["nodes"], report["pods"], *usage, starts["p50_ms"] / 1e3, starts["p99_ms"] / 1e3]
         rows.append([side["name"], *map(number, figures), missed or "none"])
-    heading = ["side", "nodes", "pods", "CPU s", "peak MiB", "pod start, p50 in s", "p99", "missed objectives"]
+    heading = [
+        "side",
+        "nodes",
+        "pods",
+        "CPU s",
+        "peak MiB",
+        "pod start, p50 in s",
+        "p99",
+        "objectives missed or not measured",
+    ]
     return [Table(heading, rows)]
 
 

@@ -119,8 +119,8 @@ def publish(release: Release) -> None:
         sys.exit("the manual has the results of the packages' build; leave out PROFILE and PROGRAM")
     last = (job.last_of_version() for job in release.jobs)
     results = {result.suite: result for result in last if result}
-    if not results:
-        sys.exit("this version has no results; run `make release-check`")
+    if not results or max(results.values(), key=lambda result: result.began).product != release.product:
+        sys.exit("these sources have no results; run `make release-check`")
 
     page = Page(list(release.entries), results)
     text = page.render()

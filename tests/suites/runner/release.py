@@ -21,13 +21,19 @@ ENTRIES = REPOSITORY / "tests/suites/release.toml"
 # Git's patterns for the files that a result does not depend on. A pass stays true when its driver changes later.
 DRIVERS = (":!tests/suites",)
 MANUAL = (":!*.md", ":!docs/images")
-TESTS = (":!tests", ":!fuzz")
+TEST_SCRIPTS = ("run", "test", "peers", "semver", "inline-exports", "check-packages")
+TESTS = (":!tests", ":!fuzz", ":!benches/portal", *(f":!.ci/{name}" for name in TEST_SCRIPTS))
 
 
 @dataclass(frozen=True)
 class Entry:
     suite: Suite
     assignments: dict[str, str]
+
+    @property
+    def digest(self) -> str:
+        """Identifies the command before a machine's paths are inserted."""
+        return hashlib.sha256(f"{self.suite.command} {self.assignments}".encode()).hexdigest()
 
 
 def read_entries(table: Table) -> dict[str, Entry]:
@@ -77,7 +83,7 @@ class Release:
             sys.exit(f"tests/suites/release.toml has no entry {', '.join(unknown)}")
         # These name folders that the user supplies. Any other variable could make an entry check less.
         inputs = {found["plain"] for need in table.needs.values() for found in REFERENCE.finditer(need.probe)}
-        if others := request.given.keys() - OPTIONS - PLACES - inputs - {"ONLY", "OLD", "UPSTREAM"}:
+        if others := request.given.keys() - OPTIONS - PLACES - inputs - {"ONLY", "OLD"}:
             sys.exit(f"leave out {', '.join(sorted(others))}: tests/suites/release.toml has the arguments of a release")
 
         self.is_prebuilt = "PROGRAM" in request.given
@@ -150,13 +156,14 @@ class ReleaseJob(Job):
             files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
         elif suite.is_target or not (suite.uses("KELSON") or suite.uses("NEW")):
             files += content_digest(*MANUAL, *DRIVERS)
-        return hashlib.sha256(f"{files} {suite.command} {self.entry.assignments}".encode()).hexdigest()
+        return hashlib.sha256(f"{files} {self.entry.digest}".encode()).hexdigest()
 
     def new_result(self) -> Result:
         return replace(
             super().new_result(),
             content=self.content,
             changes="",
+            entry=self.entry.digest,
             product=self.release.product,
             version=self.variables["PACKAGE_VERSION"],
             machine=describe_machine(),
@@ -167,10 +174,12 @@ class ReleaseJob(Job):
         return sorted([*filter(None, [recorded]), *super().history()], key=lambda result: result.began)
 
     def last_of_version(self) -> Result | None:
-        """Returns the last run that has ended with this version and profile, also of other sources."""
-        ended = [one for one in self.history() if one.status not in (Status.STARTED, Status.INTERRUPTED)]
-        wanted = (self.variables["PACKAGE_VERSION"], self.profile, "")
-        return next((one for one in reversed(ended) if (one.version, one.profile, one.changes) == wanted), None)
+        """Returns the last run that has ended with this version, profile and command, also of other sources."""
+        ended = [
+            one for one in self.history() if one.status not in (Status.STARTED, Status.INTERRUPTED) and not one.changes
+        ]
+        wanted = (self.variables["PACKAGE_VERSION"], self.profile, self.entry.digest)
+        return next((one for one in reversed(ended) if (one.version, one.profile, one.entry) == wanted), None)
 
     def last_run(self) -> Result | None:
         """With KEEP, a pass outlives a change of the sources. Figures do not, so that all are of one program."""

@@ -76,7 +76,7 @@ class ReleaseTest(CheckoutTest):
         self.check()
         (self.checkout / "tests/suites/release.toml").write_text('good = { ARGS = "all" }')
         self.commit()
-        self.assertEqual(self.started(), ["good"])
+        self.assertEqual(self.started("KEEP=1"), ["good"])
 
     def test_passes_can_outlive_a_fix_but_figures_cannot(self) -> None:
         self.define("program = {}", "measured = {}")

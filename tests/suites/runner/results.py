@@ -46,7 +46,8 @@ class Result:
     log: str = ""
     # In the check of a release, a digest of the files that count. The result holds for each commit that has them.
     content: str = ""
-    # In that check also the digest of the program's sources, its version, and the processor.
+    # In that check also digests of the entry and of the program's sources, the version, and the processor.
+    entry: str = ""
     product: str = ""
     version: str = ""
     machine: str = ""

@@ -1,0 +1,2 @@
+# Overrides for a machine that is too small for the test's scheduling rate.
+CL2_SCHEDULER_THROUGHPUT_THRESHOLD: 0

@@ -62,7 +62,7 @@ class Page:
     def figures(self, names: list[str], plot: str) -> str:
         """Tables with the same heading become one."""
         measured = [self.current[name] for name in names if name in self.current and self.current[name].figures]
-        merged = defaultdict(list)
+        merged: dict[tuple[str, ...], list[list[str]]] = defaultdict(list)
         for result in measured:
             for table in tables_of(result):
                 merged[tuple(table.heading)] += table.rows

@@ -98,8 +98,11 @@ class Job:
             steps.append(f'bash .ci/kubernetes "{self.variables["PEERS"]}" {peers}')
         return steps + expand(self.suite.prepare, self.variables).splitlines()
 
+    def sources(self) -> Sources:
+        return current_sources()
+
     def new_result(self) -> Result:
-        sources = current_sources()
+        sources = self.sources()
         return Result(
             suite=self.suite.name,
             commit=sources.commit,

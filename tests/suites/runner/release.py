@@ -10,7 +10,7 @@ import tomllib
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from lib.checkout import REPOSITORY, current_sources, git
+from lib.checkout import REPOSITORY, Sources, current_sources, git
 from runner.job import BUILD_SECONDS, MAKE, OPTIONS, PLACES, Job, Request
 from runner.processes import succeeds
 from runner.record import read_record
@@ -89,6 +89,7 @@ class Release:
         self.is_prebuilt = "PROGRAM" in request.given
         self.profile = "prebuilt" if self.is_prebuilt else request.given.get("PROFILE", "dist")
         label = request.program_digest[:12] if self.is_prebuilt else self.profile
+        self.sources = current_sources()
         self.product = product_digest()
         self.folder = request.folder / f"release-{self.product[:12]}-{label}"
         self.record = read_record()
@@ -146,12 +147,15 @@ class ReleaseJob(Job):
         self.lacks_packages = suite.uses("NEW") and release.is_prebuilt
         self.entry = entry
         self.release = release
-        self.content = self.current_content()
+        self.content = self.content_with(release.product)
 
-    def current_content(self) -> str:
+    def sources(self) -> Sources:
+        return self.release.sources
+
+    def content_with(self, product: str) -> str:
         """An entry that is given the built program does not depend on the sources of cargo's tests."""
         suite = self.suite
-        files = product_digest()
+        files = product
         if suite.tests_manual:
             files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
         elif suite.is_target or not (suite.uses("KELSON") or suite.uses("NEW")):
@@ -189,7 +193,7 @@ class ReleaseJob(Job):
         return last if last and not last.figures else None
 
     def have_sources_changed(self, result: Result) -> bool:
-        return self.current_content() != result.content
+        return self.content_with(product_digest()) != result.content
 
     def accepts(self, result: Result) -> bool:
         return result.status == Status.PASSED and not result.changes

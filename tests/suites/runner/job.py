@@ -7,7 +7,7 @@ import tempfile
 import time
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from functools import cached_property
+from functools import cache
 from pathlib import Path
 
 from lib.checkout import BUILD_VARIABLE, Sources, current_sources, file_digest
@@ -22,6 +22,9 @@ BUILD_SECONDS = 6 * 3600
 # The variables that are for the runner, and those that say where things are. All others are arguments of a suite.
 OPTIONS = {"NAME", "AGAIN", "KEEP", "MINUTES", "PROGRAM", "PROFILE", "RESULTS"}
 PLACES = {"CACHE", "CARGO_TARGET_DIR", "KUBECTL", "PEERS", "RELEASED", "ROCKSDB"}
+
+# Each entry of a release has a request of its own, for the same program of 100 MB.
+cached_digest = cache(file_digest)
 
 
 @dataclass(frozen=True)
@@ -44,9 +47,9 @@ class Request:
     def results(self) -> ResultFile:
         return ResultFile(Path(self.given.get("RESULTS") or self.folder / "results.jsonl"))
 
-    @cached_property
+    @property
     def program_digest(self) -> str:
-        return file_digest(Path(self.given["PROGRAM"]))
+        return cached_digest(Path(self.given["PROGRAM"]))
 
 
 class Job:

@@ -10,6 +10,7 @@ package:
 \t@printf '<$(PROFILE)>' >>$(CACHE)/trace
 \t@mkdir -p $(CARGO_TARGET_DIR)/package
 \t@install -D program.sh $(PROGRAM)
+\t@echo ": built by $$$$" >>$(PROGRAM)
 compile package-node setup share-target:
 \t@:
 """

@@ -57,7 +57,9 @@ class Result:
 
     @property
     def build(self) -> str:
-        return " ".join([self.content or self.commit, self.changes, self.profile, self.program])
+        # Two machines compile different bytes from the same sources.
+        program = self.program if self.profile == "prebuilt" else ""
+        return " ".join([self.content or self.commit, self.changes, self.profile, program])
 
     @property
     def totals(self) -> str:

@@ -23,6 +23,13 @@ def addresses(cluster: TwoNodes, *machines: Machine) -> list[str]:
     return [address_of(machine, family) for machine in machines for family in families]
 
 
+def other_system_objects(cluster: TwoNodes) -> set[str]:
+    """Returns the Deployments and Services of kube-system, except for the Services that publish metrics."""
+    items = cluster.kubectl.get("deployments,services", "--namespace=kube-system")["items"]
+    for_metrics = {"kelson-etcd", "kelson-kube-controller-manager", "kelson-kube-scheduler"}
+    return {item["metadata"]["name"] for item in items} - for_metrics
+
+
 def nothing_runs_before_the_first_route(cluster: TwoNodes) -> None:
     options = cluster.options
     images = [f"--image={cluster.shell}", f"--image={pack_image(cluster.kelson, options.results, cluster.scratch)}"]
@@ -43,7 +50,7 @@ def nothing_runs_before_the_first_route(cluster: TwoNodes) -> None:
     cluster.kubectl.until("kelson", "get", "gatewayclasses")
     is_default = "annotations" in cluster.kubectl.get("ingressclass/kelson")["metadata"]
     assert is_default == (not options.previous)
-    assert not cluster.kubectl.get("deployments,services", "--namespace=kube-system")["items"]
+    assert not other_system_objects(cluster)
 
 
 def an_older_service_keeps_its_port(cluster: TwoNodes) -> None:

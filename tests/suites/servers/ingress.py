@@ -23,9 +23,9 @@ def addresses(cluster: TwoNodes, *machines: Machine) -> list[str]:
     return [address_of(machine, family) for machine in machines for family in families]
 
 
-def other_system_objects(cluster: TwoNodes) -> set[str]:
-    """Returns the Deployments and Services of kube-system, except for the Services that publish metrics."""
-    items = cluster.kubectl.get("deployments,services", "--namespace=kube-system")["items"]
+def other_system_objects(cluster: TwoNodes, kinds: str) -> set[str]:
+    """Returns the names of these objects in kube-system, except for the Services that publish metrics."""
+    items = cluster.kubectl.get(kinds, "--namespace=kube-system")["items"]
     for_metrics = {"kelson-etcd", "kelson-kube-controller-manager", "kelson-kube-scheduler"}
     return {item["metadata"]["name"] for item in items} - for_metrics
 
@@ -50,7 +50,7 @@ def nothing_runs_before_the_first_route(cluster: TwoNodes) -> None:
     cluster.kubectl.until("kelson", "get", "gatewayclasses")
     is_default = "annotations" in cluster.kubectl.get("ingressclass/kelson")["metadata"]
     assert is_default == (not options.previous)
-    assert not other_system_objects(cluster)
+    assert not other_system_objects(cluster, "deployments,services")
 
 
 def an_older_service_keeps_its_port(cluster: TwoNodes) -> None:
@@ -87,8 +87,8 @@ def the_routes_outlive_a_node(cluster: TwoNodes) -> None:
 
 def the_switch_frees_the_ports_and_keeps_the_routes(cluster: TwoNodes) -> None:
     cluster.start(cluster.server, "--disable=ingress")
-    own = ["deployments,pods,services,ingressclasses,gatewayclasses", "--namespace=kube-system"]
-    poll(lambda: not cluster.kubectl.get(*own)["items"], "the end of the controller", SETTLE_SECONDS)
+    own = "deployments,pods,services,ingressclasses,gatewayclasses"
+    poll(lambda: not other_system_objects(cluster, own), "the end of the controller", SETTLE_SECONDS)
     poll(lambda: "kelson-ingress" not in cluster.server.run("iptables-save"), "free ports", SETTLE_SECONDS)
     cluster.kubectl("get", "ingress/web", "gateway/web", "httproute/web")
     cluster.start(cluster.server)

@@ -88,10 +88,15 @@ class Cluster:
         return ["node", "join", self.url, f"--token={token}", *self.node_flags]
 
     def in_pod(self, node: str, script: str) -> str:
-        """Repeats a script in the pod on a node until it succeeds."""
-        command = ["exec", node, "--", "sh", "-ec", script]
-        poll(lambda: self.kubectl.attempt(*command).returncode == 0, f"{script} on {node}", SETTLE_SECONDS)
-        return self.kubectl(*command)
+        """Repeats a script in the pod on a node until it succeeds. A rotation of keys restarts the kubelet."""
+        attempts = []
+
+        def succeeds() -> bool:
+            attempts.append(self.kubectl.attempt("exec", node, "--", "sh", "-ec", script))
+            return attempts[-1].returncode == 0
+
+        poll(succeeds, f"{script} on {node}", SETTLE_SECONDS)
+        return attempts[-1].stdout
 
 
 def refused(machine: Machine, reason: str, *command: str | Path) -> None:

@@ -208,8 +208,8 @@ def one_of_three_servers_moves_and_two_leave(cluster: Cluster) -> None:
     urls = {f"https://{host.machine.address}:6443" for host in [cluster.server, *others]}
     poll(lambda: ready_servers() == urls, "three ready servers", SETTLE_SECONDS)
     for host in reversed(others):
-        assert "has left its cluster" in host.machine.run(cluster.kelson, "uninstall", "--yes")
-        assert not host.machine.path("/var/lib/kelson").exists()
+        output = host.machine.run(cluster.kelson, "uninstall", "--yes")
+        assert "has left its cluster" in output and not host.machine.path("/var/lib/kelson").exists(), output
         cluster.kubectl("create", "configmap", host.name)
     assert ready_servers() == {cluster.url}
 

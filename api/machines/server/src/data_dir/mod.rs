@@ -38,7 +38,10 @@ pub const IDENTITY_FILES: [&str; 10] = [
     MEMBER,
 ];
 /// What the store has in its folder. That can be the root of a disk with other files.
-pub const STORE_ENTRIES: [&str; 7] = ["incoming", "lock", "log", "log-end", "received", "state", "unfinished"];
+pub const STORE_ENTRIES: [&str; 10] =
+    ["damaged", "incoming", "lock", "log", "log-end", "peers", "peers.part", "received", "state", "unfinished"];
+/// Those of them that mean nothing without the others.
+const WITHOUT_DATA: [&str; 4] = ["damaged", "lock", "peers", "peers.part"];
 
 /// The data directory of a server. All files in it are for its owner alone.
 #[derive(Clone, Debug)]
@@ -162,7 +165,8 @@ impl DataDir {
 
     /// Whether `store/` has files of a store. One that cannot be read may have some.
     fn has_store(&self) -> bool {
-        STORE_ENTRIES.iter().any(|name| *name != "lock" && self.store().join(name).try_exists().unwrap_or(true))
+        let mut with_data = STORE_ENTRIES.into_iter().filter(|name| !WITHOUT_DATA.contains(name));
+        with_data.any(|name| self.store().join(name).try_exists().unwrap_or(true))
     }
 
     fn check_store_link(&self) -> Result<()> {

@@ -214,3 +214,25 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     }
     sync_parent(to)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mark_of_damage_and_the_list_of_peers_stay_with_the_replaced_store() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = DataDir::new(folder.path());
+        create_private(&dir.store().join("state")).unwrap();
+        let names = ["damaged", "peers", "peers.part"];
+        for name in names {
+            fs::write(dir.store().join(name), "").unwrap();
+        }
+
+        let restored = dir.stage().unwrap();
+        create_private(&restored.dir.store().join("state")).unwrap();
+        let earlier = DataDir::new(dir.replace_with(&restored.dir).unwrap().unwrap());
+        assert_eq!(names.map(|name| dir.store().join(name).exists()), [false; 3]);
+        assert_eq!(names.map(|name| earlier.store().join(name).exists()), [true; 3]);
+    }
+}

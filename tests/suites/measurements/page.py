@@ -88,8 +88,8 @@ class Page:
         passes = Counter(row[1].startswith(Status.PASSED) for row in rows)
         absent = [name for name in self.entries if name not in self.results]
         parts = [
-            f"Of {len(self.entries)} entries, {passes[True]} have passed, {passes[False]} have failed, "
-            f"and {len(absent)} have not run.",
+            f"Of {len(self.entries)} entries, {passes[True]} passed, {passes[False]} failed, "
+            f"and {len(absent)} did not run.",
             markdown_table(["entry", "result", "checks", "scope"], rows),
         ]
         if absent:

@@ -1,0 +1,49 @@
+"""The page of measurements follows from the recorded results."""
+
+import tomllib
+import unittest
+from dataclasses import replace
+
+from measurements.page import NOTES, PAGE, PLACEHOLDER, TEMPLATE, Page
+from runner.record import read_record
+from runner.release import ENTRIES
+from runner.results import Result, Status
+
+NAMES = list(tomllib.loads(ENTRIES.read_text()))
+SHOWN = [name for found in PLACEHOLDER.finditer(TEMPLATE.read_text()) for name in found["names"].split()]
+
+
+def measured(name: str, commit: str, began: str) -> Result:
+    figures = [{"heading": ["figure"], "rows": [[f"figure of {name}"]]}]
+    return Result(name, commit, "", "", "dist", "", {}, began, Status.PASSED, passed=1, product=commit, figures=figures)
+
+
+def render(*results: Result) -> str:
+    return Page(NAMES, {result.suite: result for result in results}).render()
+
+
+class PageTest(unittest.TestCase):
+    def test_the_page_is_that_of_the_record(self) -> None:
+        self.assertEqual(PAGE.read_text(), render(*read_record().values()), "run `make measurements`")
+
+    def test_each_figure_has_one_place(self) -> None:
+        with_figures = [name for name, result in read_record().items() if result.figures]
+        self.assertEqual([name for name in [*with_figures, *SHOWN] if SHOWN.count(name) != 1], [])
+
+    def test_template_and_notes_name_existing_entries(self) -> None:
+        notes = tomllib.loads(NOTES.read_text())
+        self.assertEqual({*SHOWN, *notes["scope"], *notes["earlier"]} - set(NAMES), {"build", "suites"})
+
+    def test_figures_and_plots_of_another_program_are_left_out(self) -> None:
+        page = render(measured("bench-load", "old", began="1"), measured("overload", "new", began="2"))
+        self.assertIn("at commit new", page)
+        self.assertIn("figure of overload", page)
+        self.assertIn("| `bench-load` | passed at old |", page)
+        self.assertNotIn("figure of bench-load", page)
+        self.assertNotIn("load.svg", page)
+
+    def test_a_failure_stands_beside_its_figures(self) -> None:
+        page = render(replace(measured("overload", "new", began="1"), status=Status.FAILED, failed=2))
+        self.assertIn("figure of overload |\n\nA check of `overload` has failed.", page)
+        self.assertIn("| `overload` | **failed** | 1 of 3 |", page)
+        self.assertIn("0 passed, 1 failed", page)

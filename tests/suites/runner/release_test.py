@@ -66,7 +66,7 @@ class ReleaseTest(CheckoutTest):
     def test_a_change_of_tests_repeats_only_the_entries_that_compile_them(self) -> None:
         self.define("program = {}", "inner = {}")
         self.check()
-        for file, repeated in (("tests/suites/new.py", []), ("tests/new.rs", ["inner"])):
+        for file, repeated in (("tests/suites/driver.py", []), ("tests/new.rs", ["inner"])):
             (self.checkout / file).touch()
             self.commit()
             self.assertEqual(self.started(), repeated)

@@ -73,6 +73,8 @@ pub(crate) fn api_server(folder: &Path, program: &Path, store_url: &str, port: u
     let certificates = certificates.display();
     let mut api = Command::new(link(folder, "kube-apiserver", program)?);
     api.args(["--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", "--authorization-mode=RBAC"]);
+    // The Service `kubernetes` cannot have a loopback address as its endpoint, and 1.37 refuses to start with one.
+    api.arg("--endpoint-reconciler-type=none");
     api.args([format!("--etcd-servers={store_url}"), format!("--secure-port={port}")]);
     api.args([format!("--cert-dir={certificates}"), format!("--client-ca-file={certificates}/ca.crt")]);
     api.arg(format!("--service-account-issuer=https://127.0.0.1:{port}/"));

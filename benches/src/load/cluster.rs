@@ -97,8 +97,7 @@ impl Cluster {
         let store_url = format!("http://127.0.0.1:{}", free_port()?);
         self.spawn(PROGRAMS[0], &mut child::store(&folder, &programs[0], &store_url, free_port()?)?)?;
         let mut api = child::api_server(&folder, &programs[1], &store_url, port)?;
-        // The Service `kubernetes` cannot have a loopback address as its endpoint.
-        api.args(["--service-cluster-ip-range=10.0.0.0/16", "--endpoint-reconciler-type=none"]);
+        api.arg("--service-cluster-ip-range=10.0.0.0/16");
         self.spawn(PROGRAMS[1], &mut api)?;
         self.until_ready().await?;
 

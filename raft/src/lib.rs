@@ -62,5 +62,6 @@ pub use proposal::inbox::Inbox;
 pub use stats::{DurationStats, PeerStats, SYNC_BUCKETS_US, Stats, SyncStats};
 pub use status::{Member, Status};
 pub use storage::data_import::DataImport;
+pub use storage::dir::{STORE_ENTRIES, STORE_ENTRIES_WITHOUT_DATA};
 #[cfg(feature = "rocksdb")]
 pub use storage::salvage::salvage;

@@ -28,10 +28,8 @@ const LOG: &str = "log";
 /// File that records how far the log has reached.
 const LOG_END: &str = "log-end";
 /// Directory for a snapshot that another member sends.
-#[cfg(feature = "rocksdb")]
 pub(crate) const INCOMING: &str = "incoming";
 /// File that exists from when that snapshot is complete until it has replaced the state and the log matches it.
-#[cfg(feature = "rocksdb")]
 const RECEIVED: &str = "received";
 const STATE: &str = "state";
 /// File with the other members, for repairs, and its name while it is written.
@@ -41,6 +39,13 @@ pub(crate) const PEERS_PART: &str = "peers.part";
 const DAMAGED: &str = "damaged";
 /// Files that describe log and state, and mean nothing without them.
 const DESCRIPTIONS: [&str; 4] = [LOG_END, PEERS, PEERS_PART, DAMAGED];
+
+/// Names of all files and folders that a member keeps at the top of its data directory, with any features. The
+/// directory can be the root of a disk with other files.
+pub const STORE_ENTRIES: &[&str] =
+    &[DAMAGED, INCOMING, LOCK, LOG, LOG_END, PEERS, PEERS_PART, RECEIVED, STATE, UNFINISHED];
+/// Those of [`STORE_ENTRIES`] that are no sign that the directory has, or had, data.
+pub const STORE_ENTRIES_WITHOUT_DATA: &[&str] = &[DAMAGED, LOCK, PEERS, PEERS_PART];
 
 impl DataDir {
     /// Creates the directory if necessary and locks it.

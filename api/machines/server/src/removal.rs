@@ -6,12 +6,13 @@ use http::Request;
 use kelson_backup::BackupName;
 use kelson_common::failpoint;
 use kelson_node::{delete_entries, delete_unmounted, is_mount_or_link};
+use kelson_raft::STORE_ENTRIES;
 use kelson_wire::kube::{Https, Kubeconfig};
 use serde::de::IgnoredAny;
 
 use crate::admin::AdminClient;
 use crate::data_dir::replacement::is_replacement;
-use crate::data_dir::{DataDir, MEMBER, STORE_ENTRIES};
+use crate::data_dir::{DataDir, MEMBER};
 use crate::protocol::{self, SERVERS_PATH};
 use crate::reserve;
 

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use kelson_common::file::replace_private;
 use kelson_common::shell_words::quote_path;
 use kelson_node::{delete_entries, delete_unmounted};
+use kelson_raft::{STORE_ENTRIES, STORE_ENTRIES_WITHOUT_DATA};
 use rustix::fs::Access;
 use serde::{Deserialize, Serialize};
 
@@ -37,11 +38,6 @@ pub const IDENTITY_FILES: [&str; 10] = [
     KEYS,
     MEMBER,
 ];
-/// What the store has in its folder. That can be the root of a disk with other files.
-pub const STORE_ENTRIES: [&str; 10] =
-    ["damaged", "incoming", "lock", "log", "log-end", "peers", "peers.part", "received", "state", "unfinished"];
-/// Those of them that mean nothing without the others.
-const WITHOUT_DATA: [&str; 4] = ["damaged", "lock", "peers", "peers.part"];
 
 /// The data directory of a server. All files in it are for its owner alone.
 #[derive(Clone, Debug)]
@@ -165,7 +161,7 @@ impl DataDir {
 
     /// Whether `store/` has files of a store. One that cannot be read may have some.
     fn has_store(&self) -> bool {
-        let mut with_data = STORE_ENTRIES.into_iter().filter(|name| !WITHOUT_DATA.contains(name));
+        let mut with_data = STORE_ENTRIES.iter().copied().filter(|name| !STORE_ENTRIES_WITHOUT_DATA.contains(name));
         with_data.any(|name| self.store().join(name).try_exists().unwrap_or(true))
     }
 

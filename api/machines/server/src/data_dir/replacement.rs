@@ -18,8 +18,9 @@ use anyhow::{Context, Result, ensure};
 use kelson_common::failpoint;
 use kelson_common::file::{sync_parent, update_private};
 use kelson_node::{delete_unmounted, is_mount_or_link};
+use kelson_raft::STORE_ENTRIES;
 
-use super::{DataDir, IDENTITY_FILES, MEMBER, STORE_ENTRIES, create_private};
+use super::{DataDir, IDENTITY_FILES, MEMBER, create_private};
 
 const STAGING: &str = ".kelson-staging";
 const COMMITTED: &str = ".kelson-committed";
@@ -67,7 +68,7 @@ impl DataDir {
         let staging = self.stage()?;
         let copy = &staging.dir;
         create_private(&copy.store())?;
-        for name in STORE_ENTRIES.into_iter().filter(|name| self.store().join(name).exists()) {
+        for name in STORE_ENTRIES.iter().filter(|name| self.store().join(name).exists()) {
             copy_tree(&self.store().join(name), &copy.store().join(name))?;
         }
         copy_identity(self, copy)?;
@@ -76,10 +77,10 @@ impl DataDir {
 
     /// Checks that each file can be renamed or replaced.
     pub(crate) fn check_replaceable(&self) -> Result<()> {
-        let store = STORE_ENTRIES.map(|name| self.store().join(name));
+        let store = STORE_ENTRIES.iter().map(|name| self.store().join(name));
         let identity = IDENTITY_FILES.map(|name| self.path().join(name));
-        for path in store.iter().chain(&identity).filter(|path| !path.is_symlink()) {
-            ensure!(!is_mount_or_link(path), "{} is a mount, and cannot be replaced: unmount it", path.display());
+        for path in store.chain(identity).filter(|path| !path.is_symlink()) {
+            ensure!(!is_mount_or_link(&path), "{} is a mount, and cannot be replaced: unmount it", path.display());
         }
         self.check_writable()
     }

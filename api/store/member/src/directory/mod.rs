@@ -12,31 +12,16 @@ use etcd::MEMBER;
 pub use etcd::{EtcdDirectory, EtcdDirectoryError};
 use kelson_common::file::unless_absent;
 use kelson_common::umask;
+use kelson_raft::STORE_ENTRIES;
 use serde_json::Value as Json;
 
 use crate::log;
 use crate::settings::MemberSettings;
 use crate::sockets::plain;
 
-/// What this program keeps in a data directory, or a volume has at its top.
-const OURS: &[&str] = &[
-    "log",
-    "log-end",
-    "state",
-    "lock",
-    "unfinished",
-    "incoming",
-    "received",
-    "peers",
-    "peers.part",
-    "damaged",
-    "fixtures",
-    "pki",
-    "kubeconfig",
-    "lost+found",
-    MEMBER,
-    kelson_follow::migration::FOLDER,
-];
+/// What this program keeps in a data directory besides [`STORE_ENTRIES`], or a volume has at its top.
+const OTHER_ENTRIES: &[&str] =
+    &["fixtures", "pki", "kubeconfig", "lost+found", MEMBER, kelson_follow::migration::FOLDER];
 
 /// How a data directory was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +39,8 @@ pub enum DirectoryState {
 pub fn prepare(settings: &MemberSettings) -> Result<DirectoryState, String> {
     umask::set_private();
     let path = settings.data_path();
-    for name in names(&path)?.iter().filter(|name| !OURS.contains(&name.as_str())) {
+    let is_known = |name: &str| STORE_ENTRIES.contains(&name) || OTHER_ENTRIES.contains(&name);
+    for name in names(&path)?.iter().filter(|name| !is_known(name.as_str())) {
         let fields = [("filename", Json::from(name.as_str())), ("data-dir", settings.data_dir.as_str().into())];
         log::warn("found invalid file under data directory", &fields);
     }

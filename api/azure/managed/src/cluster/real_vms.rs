@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kelson_clusters::ipv4_range::real_pod_range;
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
 use kelson_objects::apps::Deployment;
 use kelson_objects::core::{NodeSelector, PodSpec, Toleration};
@@ -32,13 +33,6 @@ const COREFILE: &str = ".:53 {
 }
 ";
 const RBAC: &str = "rbac.authorization.k8s.io";
-
-/// The upper half of a cluster's pod range, and at most a /16 of it. Simulated nodes begin at the lower end.
-fn real_pod_range(pods: Ipv4Net) -> Ipv4Net {
-    let half = pods.subnets(pods.prefix_len() + 1).ok().filter(|_| pods.prefix_len() < 24).and_then(Iterator::last);
-    let half = half.unwrap_or(pods);
-    Ipv4Net::new(half.network(), half.prefix_len().max(16)).unwrap_or(half)
-}
 
 impl Cluster {
     /// Whether one of its pools has real VMs, also one that is being deleted.
@@ -184,17 +178,4 @@ fn dns_objects(has_simulated: bool) -> [SystemObject; 5] {
         binding,
         object(Gvr::DISRUPTION_BUDGETS, "coredns-pdb", true, json!({"spec": budget})),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn real_pods_are_in_the_upper_half_of_the_range() {
-        let range = |text: &str| real_pod_range(parse_ipv4(text).unwrap()).to_string();
-        assert_eq!(range("10.128.0.0/9"), "10.192.0.0/16");
-        assert_eq!(range("10.244.0.0/16"), "10.244.128.0/17");
-        assert_eq!(range("10.244.7.0/24"), "10.244.7.0/24");
-    }
 }

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use kelson_clusters::ipv4_range::real_pod_range;
 use kelson_clusters::test_cluster::TestProfile;
-use kelson_common::cidr::{self, Ipv4Net};
+use kelson_common::cidr;
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::Identity;
 use kelson_kube::{ConfigFile, Extension, Gateway, User};
@@ -51,11 +52,10 @@ pub struct PodSettings {
 }
 
 impl PodSettings {
-    /// Range of the pods on machines: at most a /16 of the upper half. Simulated nodes begin at the lower end.
+    /// Range of the pods on machines.
     pub(super) fn machine_pod_cidr(&self) -> Result<String> {
         let pods = cidr::parse_ipv4(&self.pod_cidr).with_context(|| format!("range of pods {:?}", self.pod_cidr))?;
-        let half = Ipv4Net::new(pods.broadcast(), (pods.prefix_len() + 1).min(24))?;
-        Ok(Ipv4Net::new(half.network(), half.prefix_len().max(16))?.to_string())
+        Ok(real_pod_range(pods).to_string())
     }
 
     fn egress_policy(&self) -> Result<EgressPolicy> {

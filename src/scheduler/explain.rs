@@ -8,7 +8,9 @@ use clap::{Args, Subcommand};
 use comfy_table::{Attribute, Cell, CellAlignment, Color, Table, presets};
 use kelson_process::client;
 use kelson_process::output::print_json;
-use kelson_scheduler::{Explanation, NodeVerdict, explain_configured, explain_group, explain_queue};
+use kelson_scheduler::{
+    DEFAULT_SCHEDULER, Explanation, NodeVerdict, Settings, explain_configured, explain_group, explain_queue,
+};
 
 use crate::client::ClientOptions;
 use crate::output::OutputFormat;
@@ -93,11 +95,28 @@ async fn pod(options: Pod) -> Result<()> {
     }
     let explained = explain_configured(&client, &settings, &namespace, &options.name).await;
     let explained = explained.with_context(|| format!("pod {namespace}/{}", options.name))?;
+    if let Some(note) = unknown_profile_note(&settings, &explained.scheduler_name) {
+        eprintln!("note: {note}");
+    }
     match options.output {
         OutputFormat::Json => print_json(&explained)?,
         OutputFormat::Table => print(&explained, options.limit, std::io::stdout().is_terminal()),
     }
     Ok(())
+}
+
+/// A pod whose scheduler has no profile in `settings` is evaluated with the first profile.
+fn unknown_profile_note(settings: &Settings, scheduler_name: &str) -> Option<String> {
+    let wanted = if scheduler_name.is_empty() { DEFAULT_SCHEDULER } else { scheduler_name };
+    let profiles = &settings.config.profiles;
+    if profiles.iter().any(|profile| *profile.core.name == *wanted) {
+        return None;
+    }
+    let used = &profiles.first()?.core.name;
+    Some(format!(
+        "the pod's scheduler {wanted} has no known profile, so these results are those of {used}; pass its \
+         configuration with --scheduler-config, or check the pod's schedulerName"
+    ))
 }
 
 async fn group(options: Group) -> Result<()> {

@@ -32,10 +32,21 @@ fn a_profile_of_kelson_dev_schedules_reports_and_is_explained() {
         let events = runtime.block_on(events).expect("events");
         if events["items"][0]["reportingComponent"] == "own" { Ok(()) } else { Err(events.to_string()) }
     });
-    poll::until("the weight of the profile", START, || {
+    let explain = |name: &str| {
         let output =
-            Command::new(KELSON).args(["explain", "pod", "p", "--kubeconfig"]).arg(&cluster.kubeconfig).output();
-        let text = format!("{output:?}");
+            Command::new(KELSON).args(["explain", "pod", name, "--kubeconfig"]).arg(&cluster.kubeconfig).output();
+        format!("{output:?}")
+    };
+    poll::until("the weight of the profile", START, || {
+        let text = explain("p");
         if text.contains("ImageLocality x77") { Ok(()) } else { Err(text) }
     });
+    assert!(!explain("p").contains("no known profile"));
+
+    let foreign = world::pod("foreign", json!({}), json!({"schedulerName": "other"}));
+    runtime.block_on(client.create::<Value>(&Gvr::PODS, "default", &foreign)).expect("created");
+    let text = explain("foreign");
+    for part in ["scheduler other has no known profile, so these results are those of own", "ImageLocality x77"] {
+        assert!(text.contains(part), "{part:?} is not in:\n{text}");
+    }
 }

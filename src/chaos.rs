@@ -96,7 +96,7 @@ pub async fn run(options: Chaos) -> Result<()> {
             ensure!(targets.is_empty(), "`kelson chaos list` takes no arguments");
             return print(&faults::list(&connect).await?, format);
         }
-        Action::Clear => return print(&faults::clear(&connect, &targets).await?, format),
+        Action::Clear => return print_removed(&faults::clear(&connect, &targets).await?, format),
         _ => {
             let rules = format!("{name} {}", targets.join(" "));
             return print(&faults::add(&connect, rules.trim(), seed, duration).await?, format);
@@ -109,11 +109,19 @@ pub async fn run(options: Chaos) -> Result<()> {
 }
 
 fn print(reply: &Reply, format: OutputFormat) -> Result<()> {
+    output::print(&serde_json::to_value(reply)?, rules_text(reply), format)
+}
+
+fn print_removed(reply: &Reply, format: OutputFormat) -> Result<()> {
+    let heading = if reply.rules.is_empty() { "" } else { "removed these rules:\n" };
+    output::print(&serde_json::to_value(reply)?, format!("{heading}{}", rules_text(reply)), format)
+}
+
+fn rules_text(reply: &Reply) -> String {
     let mut table = kelson_process::output::table(["ID", "INJECTED", "SEED", "RULE"]);
     for status in &reply.rules {
         table.add_row([&status.id.to_string(), &status.injected.to_string(), &status.seed.to_string(), &status.rule]);
     }
 
-    let text = if reply.rules.is_empty() { "no faults are set".into() } else { table.trim_fmt() };
-    output::print(&serde_json::to_value(reply)?, text, format)
+    if reply.rules.is_empty() { "no faults are set".into() } else { table.trim_fmt() }
 }

@@ -53,7 +53,10 @@ fn kubectl_meets_the_faults_over_both_versions_of_http() {
         fails Forbidden kubectl get nodes --as stranger
         kelson chaos slow node-00000 --for 1ms
         fails 'there is no rule 9' kelson chaos clear 8 9
-        kelson chaos clear 7 8
+        kelson chaos clear 7 8 >cleared
+        grep -x 'removed these rules:' cleared
+        grep -E '7 +1 +7 +throttle' cleared
+        test "$(kelson chaos clear)" = 'no faults are set'
         kelson chaos error agent=kubectl resource=pods/status,jobs.batch,deployment --for 1ms 2>warnings
         test "$(grep -o 'no resource.*;' warnings)" = 'no resource deployment;'
         grep 'has hit no request' warnings

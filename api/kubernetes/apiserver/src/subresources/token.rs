@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use http::StatusCode;
-use kelson_schema::features::{self, Gate};
+use kelson_schema::features::{self, FeatureGates, Gate};
 use kelson_wire::clock;
 use kelson_wire::kube::{GroupVersion, timestamp};
 use serde_json::{Value, json};
@@ -159,6 +159,18 @@ fn check_expiration(seconds: i64) -> ApiResult<()> {
     Err(StatusError::invalid_kind(GROUP, KIND, "", vec![cause]))
 }
 
+/// Kubernetes binds tokens to webhook configurations with an alpha gate since 1.37, and names it while it is off.
+fn cannot_bind(api_version: &str, kind: &str) -> StatusError {
+    let gate = Gate::APIServerWebhookAuthenticationToken;
+    let lacks_gate = api_version == "admissionregistration.k8s.io/v1"
+        && matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+        && FeatureGates::current().emulated_minor() >= 37
+        && !features::enabled(gate);
+    let hint = if lacks_gate { format!(" (feature gate {} is disabled)", gate.name()) } else { String::new() };
+    let GroupVersion { group, version } = GroupVersion::parse(api_version);
+    StatusError::bad_request(format!("cannot bind token to object of type {group}/{version}, Kind={kind}{hint}"))
+}
+
 /// Binds the token to a pod, a node or a Secret: it ends with this object.
 async fn bind(request: &ApiRequest<'_>, reference: &Value, claims: &mut KubernetesClaims) -> ApiResult<()> {
     let core = &request.cluster.core;
@@ -188,11 +200,7 @@ async fn bind(request: &ApiRequest<'_>, reference: &Value, claims: &mut Kubernet
         (false, "Secret") => {
             claims.secret.insert(bound(&read(request, &core.secrets, namespace, name).await?)).uid.clone()
         }
-        _ => {
-            let GroupVersion { group, version } = GroupVersion::parse(version);
-            let kind = format!("{group}/{version}, Kind={kind}");
-            return Err(StatusError::bad_request(format!("cannot bind token to object of type {kind}")));
-        }
+        _ => return Err(cannot_bind(version, kind)),
     };
     let given = text("uid");
     if !given.is_empty() && given != found {

@@ -92,6 +92,13 @@ async fn token_requests_are_checked() {
         |kind: &str, name: &str| json!({"boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name}});
     ask(reference("Pod", "none")).await.fails(404, "pods \"none\" not found");
     ask(reference("ConfigMap", "a")).await.fails(400, "cannot bind token to object of type /v1, Kind=ConfigMap");
+    let webhook =
+        json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "name": "a"});
+    ask(json!({"boundObjectRef": webhook})).await.fails(
+        400,
+        "cannot bind token to object of type admissionregistration.k8s.io/v1, Kind=MutatingWebhookConfiguration \
+         (feature gate APIServerWebhookAuthenticationToken is disabled)",
+    );
     cluster.post(PODS, pod("p")).await.ok();
     ask(reference("Pod", "p")).await.fails(
         400,

@@ -192,8 +192,6 @@ class Lab:
     @contextlib.contextmanager
     def booted(self, name: str, network: str, address: str, disk: Path) -> Iterator[Machine]:
         """Runs a machine whose /var/lib and /var/log are in `disk`. The end of the context cuts its power."""
-        # The kernel removes the link of the last boot only some time later.
-        subprocess.run(["ip", "link", "delete", name], capture_output=True, check=False)
         with self._running(name, network, address) as machine:
             machine.run("umount", "/var/lib/kelson/node/log")
             for folder in ("lib", "log"):
@@ -218,3 +216,5 @@ class Lab:
                         machine.save_logs()
                 finally:
                     holder.kill()
+                    # The kernel removes the link only some time later, and the next machine may have this name.
+                    subprocess.run(["ip", "link", "delete", name], capture_output=True, check=False)

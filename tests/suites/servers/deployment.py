@@ -188,7 +188,7 @@ def a_refused_flag_reaches_one_master(site: Site) -> None:
 def a_new_first_master_joins_the_others(site: Site) -> None:
     site.masters[0].run("systemctl", "stop", "kelson-server")
     site.masters[0] = site.boot("fourth")
-    site.deploy(fails_with="`kelson server remove`")
+    site.deploy(fails_with="`kelson server remove master-0`")
     site.masters[1].run("kelson", "server", "remove", "master-0")
     site.deploy()
     assert site.masters[1].run("kelson", "server", "list").count(" yes ") == 3

@@ -19,6 +19,9 @@ if [ ! -e "$results/module/go.mod" ]; then
   chmod -R u+w "$results/module"
   # The module's archive loses the execute bit of its test programs.
   find "$results/module" -name '*.sh' -exec chmod +x {} +
+  # With the patch release of the other suites, Kubernetes' libraries are in Go's build cache. This one requires the rest.
+  libraries=$(awk '$1 == "k8s.io/client-go" { print $2 }' "$(dirname "$0")/../../peers/envtest/go.mod")
+  (cd "$results/module" && go mod edit "-require=k8s.io/apiextensions-apiserver@$libraries")
 fi
 
 # Programs that start those of ASSETS and write down their CPU time. The signal that ends them goes to all of a process group.
@@ -53,7 +56,8 @@ failed=0
 printf '%-32s %6s %6s %7s %8s %10s %7s\n' package passed failed pending seconds apiserver etcd
 for package in "$@"; do
   name=${package//\//-} log=$results/${package//\//-}.log
-  [ -e "$results/$name.test" ] || (cd "$results/module" && go test -c -vet=off -o "$results/$name.test" "./pkg/$package")
+  [ -e "$results/$name.test" ] ||
+    (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -o "$results/$name.test" "./pkg/$package")
   rm -f "$results"/times-* "$results/processes"
   began=$(date +%s%N)
   # Two subtests download old releases of Kubernetes.

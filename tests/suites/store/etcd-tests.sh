@@ -35,7 +35,7 @@ skip=$(IFS='|' && echo "${left_out[*]}")
 outcome=0
 for suite in common e2e; do
   [ -e "$results/$suite.test" ] ||
-    (cd "$results/module" && go test -mod=mod -c -vet=off -tags e2e -o "$results/$suite.test" "./$suite")
+    (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -tags e2e -o "$results/$suite.test" "./$suite")
   log=$results/$suite.log
   (cd "$results/module/$suite" && "$results/$suite.test" -test.v -test.timeout 60m -test.run "$only" -test.skip "$skip" \
     --bin-dir "$results/bin" >"$log" 2>&1) || outcome=1

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from ecosystem.manifests import Entry, check_out
+from ecosystem.manifests import Entry, add_clones_argument, check_out
 from lib.arguments import path_parser
 from lib.checkout import REPOSITORY
 from lib.control_plane import is_isolated, restart_isolated
@@ -45,7 +45,7 @@ def download(chart: Chart, results: Path, clones: Path | None) -> None:
         folder = Path(Workspace(results).download([chart.source])[name]["Dir"])
     else:
         parent = results / "sources" / chart.name
-        check_out([Entry(name, version, [], [chart.path])], str(clones) if clones else None, str(parent))
+        check_out([Entry(name, version, [], [chart.path])], clones, str(parent))
         folder = parent / name
     (results / chart.name).unlink(missing_ok=True)
     (results / chart.name).symlink_to(folder / chart.path)
@@ -103,7 +103,8 @@ def try_chart(chart: Chart, cluster: DevCluster) -> str:
 
 
 def main() -> bool:
-    parser = path_parser(__doc__, "kelson", "kubectl", "peers", "results", "--clones")
+    parser = path_parser(__doc__, "kelson", "kubectl", "peers", "results")
+    add_clones_argument(parser)
     parser.add_argument("--only", default="", help="pattern of the charts to run")
     options = parser.parse_args()
     charts = read_charts(options.only)

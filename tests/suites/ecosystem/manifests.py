@@ -18,8 +18,10 @@ import subprocess
 import sys
 import time
 import urllib.request
+from pathlib import Path
 from typing import Any, NamedTuple
 
+from lib.arguments import absolute
 from lib.checkout import REPOSITORY
 from lib.outcomes import report_totals
 
@@ -64,7 +66,13 @@ def read_names(only: str) -> list[Entry]:
     return entries
 
 
-def check_out(entries: list[Entry], clones: str | None, folder: str) -> None:
+def add_clones_argument(parser: argparse.ArgumentParser) -> None:
+    """The variable is for the check of a release, which passes no arguments on."""
+    text = "folder with git repositories OWNER/NAME, instead of GitHub; default: $CLONES"
+    parser.add_argument("--clones", type=absolute, default=os.environ.get("CLONES") or None, help=text)
+
+
+def check_out(entries: list[Entry], clones: Path | None, folder: str) -> None:
     """Gets the top folders that the entries name."""
     tops: dict[tuple[str, str], set[str]] = collections.defaultdict(set)
     for entry in entries:
@@ -322,7 +330,7 @@ def main() -> None:
     parser.add_argument("kelson")
     parser.add_argument("kubectl")
     parser.add_argument("results")
-    parser.add_argument("--clones", help="folder with git repositories OWNER/NAME, instead of GitHub")
+    add_clones_argument(parser)
     parser.add_argument("--only", default="", help="takes the tests whose repository and paths match")
     parser.add_argument("--timeout", type=int, default=600, help="longest wait for a state in seconds")
     options = parser.parse_args()
@@ -330,7 +338,7 @@ def main() -> None:
     files = os.path.join(results, "files")
     os.makedirs(files, exist_ok=True)
     entries = read_names(options.only)
-    check_out(entries, options.clones and os.path.abspath(options.clones), files)
+    check_out(entries, options.clones, files)
     cluster = Cluster(options.kelson, options.kubectl, results)
     passed = 0
     try:

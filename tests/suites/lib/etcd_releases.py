@@ -25,7 +25,7 @@ def build(folder: Path, version: str) -> None:
     (folder / "go.mod").write_text(f"module etcd\ngo 1.24\n{required}")
     for program, module in modules.items():
         if not (folder / program).exists():
-            subprocess.run(["go", "build", "-mod=mod", "-o", program, module], cwd=folder, check=True)
+            subprocess.run(["go", "build", "-mod=mod", "-trimpath", "-o", program, module], cwd=folder, check=True)
 
 
 def install(release: str, cache: Path, peers: Path) -> EtcdRelease:

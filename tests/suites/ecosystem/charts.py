@@ -17,7 +17,6 @@ from lib.arguments import path_parser
 from lib.checkout import REPOSITORY
 from lib.control_plane import is_isolated, restart_isolated
 from lib.dev_cluster import DevCluster, Programs, StepError, expect, manifest
-from lib.go_modules import Workspace
 from lib.outcomes import report_totals
 
 CALLERS = "validatingwebhookconfigurations,mutatingwebhookconfigurations,apiservices,customresourcedefinitions"
@@ -40,15 +39,11 @@ def read_charts(only: str) -> list[Chart]:
 
 def download(chart: Chart, results: Path, clones: Path | None) -> None:
     """Makes RESULTS/NAME a link to the chart."""
-    name, version = chart.source.split("@")
-    if "." in name.split("/")[0]:
-        folder = Path(Workspace(results).download([chart.source])[name]["Dir"])
-    else:
-        parent = results / "sources" / chart.name
-        check_out([Entry(name, version, [], [chart.path])], clones, str(parent))
-        folder = parent / name
+    repository, commit = chart.source.split("@")
+    sources = results / "sources" / chart.name
+    check_out([Entry(repository, commit, [], [chart.path])], clones, str(sources))
     (results / chart.name).unlink(missing_ok=True)
-    (results / chart.name).symlink_to(folder / chart.path)
+    (results / chart.name).symlink_to(sources / repository / chart.path)
 
 
 def waiting_pods(cluster: DevCluster) -> int:

@@ -12,12 +12,11 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-from ecosystem.manifests import Entry, check_out
+from ecosystem.manifests import Entry, add_clones_argument, check_out
 from lib.arguments import path_parser
 from lib.checkout import REPOSITORY
 from lib.control_plane import is_isolated, restart_isolated
 from lib.dev_cluster import DevCluster, Programs, StepError, expect, manifest
-from lib.go_modules import Workspace
 from lib.outcomes import report_totals
 
 CALLERS = "validatingwebhookconfigurations,mutatingwebhookconfigurations,apiservices,customresourcedefinitions"
@@ -40,15 +39,11 @@ def read_charts(only: str) -> list[Chart]:
 
 def download(chart: Chart, results: Path, clones: Path | None) -> None:
     """Makes RESULTS/NAME a link to the chart."""
-    name, version = chart.source.split("@")
-    if "." in name.split("/")[0]:
-        folder = Path(Workspace(results).download([chart.source])[name]["Dir"])
-    else:
-        parent = results / "sources" / chart.name
-        check_out([Entry(name, version, [], [chart.path])], str(clones) if clones else None, str(parent))
-        folder = parent / name
+    repository, commit = chart.source.split("@")
+    sources = results / "sources" / chart.name
+    check_out([Entry(repository, commit, [], [chart.path])], clones, str(sources))
     (results / chart.name).unlink(missing_ok=True)
-    (results / chart.name).symlink_to(folder / chart.path)
+    (results / chart.name).symlink_to(sources / repository / chart.path)
 
 
 def waiting_pods(cluster: DevCluster) -> int:
@@ -103,7 +98,8 @@ def try_chart(chart: Chart, cluster: DevCluster) -> str:
 
 
 def main() -> bool:
-    parser = path_parser(__doc__, "kelson", "kubectl", "peers", "results", "--clones")
+    parser = path_parser(__doc__, "kelson", "kubectl", "peers", "results")
+    add_clones_argument(parser)
     parser.add_argument("--only", default="", help="pattern of the charts to run")
     options = parser.parse_args()
     charts = read_charts(options.only)

@@ -35,6 +35,8 @@ START = 120
 STEP = 0.3
 # Where the store has all objects.
 ROOT = "/registry/"
+# The bitmap of allocated node ports, which has no name.
+NODE_PORTS = "ranges/servicenodeports"
 
 Json = dict[str, Any]
 # Objects by their place in the store.
@@ -153,9 +155,13 @@ class Cluster:
             pairs = json.load(answer)["kvs"]
         self.pause = max(STEP, time.monotonic() - began)
         places = ((base64.b64decode(pair["key"]).decode()[len(ROOT) :], pair["value"]) for pair in pairs)
-        return {
+        objects = {
             place: json.loads(base64.b64decode(value)) for place, value in places if not place.startswith("events/")
         }
+        # The bitmap outlives the last Service, and is a leftover only if a port is still allocated.
+        if NODE_PORTS in objects and not any(base64.b64decode(objects[NODE_PORTS].get("data") or "")):
+            del objects[NODE_PORTS]
+        return objects
 
 
 def condition(item: Json, name: str) -> str | None:
@@ -182,7 +188,7 @@ def of_kind(objects: Objects, kind: str, namespace: str | None) -> list[Json]:
 def is_ready(item: Json, objects: Objects) -> bool:
     """Whether an object is in the state that it has after a while on a working cluster."""
     kind, metadata, spec, status = item["kind"], item["metadata"], item.get("spec", {}), item.get("status", {})
-    name, namespace = metadata["name"], metadata.get("namespace")
+    name, namespace = metadata.get("name"), metadata.get("namespace")
     if status.get("observedGeneration", metadata.get("generation")) != metadata.get("generation"):
         return False
     if kind in ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController"):

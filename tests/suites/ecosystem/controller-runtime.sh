@@ -7,6 +7,7 @@
 set -euo pipefail
 
 version=v0.24.1
+isolate=$(realpath "$(dirname "$0")/../isolate.py")
 assets=$(realpath "$1") results=$(mkdir -p "$2" && realpath "$2")
 shift 2
 [ $# -gt 0 ] || set -- envtest client client/apiutil cache manager manager/internal/integration controller \
@@ -19,7 +20,7 @@ if [ ! -e "$results/module/go.mod" ]; then
   chmod -R u+w "$results/module"
   # The module's archive loses the execute bit of its test programs.
   find "$results/module" -name '*.sh' -exec chmod +x {} +
-  # With the patch release of the other suites, Kubernetes' libraries are in Go's build cache. This one requires the rest.
+  # Go's build cache has Kubernetes' libraries in the patch release of the other suites. This module requires the rest.
   libraries=$(awk '$1 == "k8s.io/client-go" { print $2 }' "$(dirname "$0")/../../peers/envtest/go.mod")
   (cd "$results/module" && go mod edit "-require=k8s.io/apiextensions-apiserver@$libraries")
 fi
@@ -32,7 +33,6 @@ for program in etcd kube-apiserver; do
 trap : TERM INT
 "$assets/$program" "\$@" &
 child=\$!
-echo "\$child" >>"$results/processes"
 wait "\$child"
 code=\$?
 while kill -0 "\$child" 2>/dev/null; do
@@ -58,15 +58,13 @@ for package in "$@"; do
   name=${package//\//-} log=$results/${package//\//-}.log
   [ -e "$results/$name.test" ] ||
     (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -o "$results/$name.test" "./pkg/$package")
-  rm -f "$results"/times-* "$results/processes"
+  rm -f "$results"/times-*
   began=$(date +%s%N)
-  # Two subtests download old releases of Kubernetes.
+  # Two subtests download Kubernetes 1.28 and test that. Without the slash, the pattern matches only whole tests.
   outcome=0
-  (cd "$results/module/pkg/$package" && KUBEBUILDER_ASSETS="$results/assets" timeout 900 "$results/$name.test" -test.v \
-    -test.skip 'aggregatedDiscovery=false' -ginkgo.no-color >"$log" 2>&1) || outcome=$?
+  (cd "$results/module/pkg/$package" && KUBEBUILDER_ASSETS="$results/assets" "$isolate" timeout 900 \
+    "$results/$name.test" -test.v -test.skip '/aggregatedDiscovery=false' -ginkgo.no-color >"$log" 2>&1) || outcome=$?
   took=$((($(date +%s%N) - began) / 100000000))
-  # Some suites leave a control plane running.
-  [ ! -e "$results/processes" ] || xargs -r kill <"$results/processes" 2>/dev/null || true
   # A test function of Go can have a suite of specs in it.
   specs() { grep -oE "[0-9]+ $1" "$log" | awk '{ sum += $1 } END { print sum + 0 }'; }
   tests() { grep -cE -- "^--- $1: " "$log" || true; }

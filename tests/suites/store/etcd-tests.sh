@@ -5,6 +5,7 @@
 set -euo pipefail
 
 kelson=$(realpath "$1") peers=$(realpath "$2") results=$(mkdir -p "$3" && realpath "$3") only=${4:-.}
+isolate=$(realpath "$(dirname "$0")/../isolate.py")
 
 # What cannot succeed here, by reason.
 left_out=(
@@ -37,8 +38,8 @@ for suite in common e2e; do
   [ -e "$results/$suite.test" ] ||
     (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -tags e2e -o "$results/$suite.test" "./$suite")
   log=$results/$suite.log
-  (cd "$results/module/$suite" && "$results/$suite.test" -test.v -test.timeout 60m -test.run "$only" -test.skip "$skip" \
-    --bin-dir "$results/bin" >"$log" 2>&1) || outcome=1
+  (cd "$results/module/$suite" && "$isolate" "$results/$suite.test" -test.v -test.timeout 60m -test.run "$only" \
+    -test.skip "$skip" --bin-dir "$results/bin" >"$log" 2>&1) || outcome=1
   grep -E '^ *--- FAIL' "$log" || true
   passed=$(grep -c '^--- PASS' "$log" || true) failed=$(grep -c '^--- FAIL' "$log" || true)
   echo "$suite: $passed passed, $failed failed, log in $log"

@@ -119,8 +119,8 @@ def publish(release: Release) -> None:
         sys.exit("the manual has the results of the packages' build; leave out PROFILE and PROGRAM")
     last = (job.last_of_version() for job in release.jobs)
     results = {result.suite: result for result in last if result}
-    if not results or max(results.values(), key=lambda result: result.began).product != release.product:
-        sys.exit("these sources have no results; run `make release-check`")
+    if not results:
+        sys.exit("this version has no results; run `make release-check`")
 
     page = Page(list(release.entries), results)
     text = page.render()
@@ -130,3 +130,5 @@ def publish(release: Release) -> None:
     write_record(results.values())
     PAGE.write_text(text)
     print(f"{len(results)} of {len(release.entries)} entries have results; commit {RECORD}, {PAGE} and the plots")
+    if page.first.product != release.product:
+        print(f"the program has changed since {page.first.commit[:8]}; run `make release-check` before a release")

@@ -5,7 +5,7 @@ import sys
 from dataclasses import dataclass, field
 
 from lib.go_modules import CONTROLLER_RUNTIME, Workspace, replace_once
-from lib.go_tests import Package, Runner, argument_parser
+from lib.go_tests import Batch, Package, Runner, argument_parser
 
 
 @dataclass(frozen=True)
@@ -74,6 +74,7 @@ def link_trimmed_path(suite: Suite, package: Package) -> None:
 def main() -> bool:
     options = argument_parser(__doc__, seconds=1800).parse_args()
     runner = Runner("envtest", options)
+    batches = []
     for suite in SUITES:
         workspace = Workspace(options.results / suite.name)
         for path in (path.strip(".") for path in suite.packages.split()):
@@ -81,7 +82,10 @@ def main() -> bool:
             if re.search(options.packages, package.name):
                 prepare(suite, workspace)
                 link_trimmed_path(suite, package)
-                runner.run(package, separately=False)
+                if tests := runner.pending(package):
+                    batches.append(Batch(package, tests))
+
+    runner.run(batches, options.jobs)
     return runner.judge()
 
 

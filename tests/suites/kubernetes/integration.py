@@ -1,6 +1,7 @@
 """Runs the integration tests of Kubernetes and of apiextensions-apiserver on Kelson."""
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Sequence
@@ -9,9 +10,12 @@ from pathlib import Path
 from kubernetes.integration_sources import COMBINED, EXTENSIONS, KUBERNETES, folders, prepare, tests_in
 from lib.checkout import KNOWN
 from lib.go_modules import Workspace
-from lib.go_tests import Package, Runner, argument_parser
+from lib.go_tests import Batch, Package, Runner, argument_parser
 from lib.outcomes import PASSED, SKIPPED, KnownFailures
 from lib.releases import UPSTREAM
+
+# Most tests wait for polls and timers, so several share a core.
+JOBS = 3 * len(os.sched_getaffinity(0))
 
 # The tests look for a store at this port. All servers of a test share it, each with a prefix of its own.
 # The last two lines of a log are the CPU times of the shell and of all other processes.
@@ -55,12 +59,11 @@ class IntegrationRunner(Runner):
         return super().counts(name) and self.alpha.entry(name) is None
 
     def execute(self, package: Package, tests: Sequence[str], prefix: Sequence[str | Path]) -> dict[str, str]:
-        """A test that passes without an API server has not tested Kelson, and counts as skipped."""
-        found = super().execute(package, tests, prefix)
-        log = (self.folder / package.name / f"{tests[0]}.log").read_bytes()
-        if found[tests[0]] == PASSED and b"starting kube-apiserver " not in log:
-            found[tests[0]] = SKIPPED
-        return found
+        """A test that passes without an API server has not tested Kelson, and counts as skipped. No subtest counts."""
+        (test,) = tests
+        outcome = super().execute(package, tests, prefix)[test]
+        log = (self.folder / package.name / f"{test}.log").read_bytes()
+        return {test: SKIPPED if outcome == PASSED and b"starting kube-apiserver " not in log else outcome}
 
 
 def packages(workspace: Workspace) -> list[Package]:
@@ -73,7 +76,7 @@ def packages(workspace: Workspace) -> list[Package]:
 
 
 def main() -> bool:
-    options = argument_parser(__doc__, seconds=600).parse_args()
+    options = argument_parser(__doc__, seconds=600, jobs=JOBS).parse_args()
     runner = IntegrationRunner(options)
     workspace = Workspace(options.results / "workspace", UPSTREAM)
     if options.real and not (options.real / "kube-controller-manager").exists():
@@ -84,10 +87,20 @@ def main() -> bool:
     (runner.programs / "etcd").write_text(CUSTOM_STORE)
     (runner.programs / "etcd").chmod(0o755)
     prepare(workspace)
+
+    needs_idle_machine = KnownFailures(KNOWN / "integration-serial.txt").entry
+    parallel: list[Batch] = []
+    serial: list[Batch] = []
     for package in packages(workspace):
         if re.search(options.packages, package.name):
             variables = [f"KELSON_PACKAGE={package.name}", f"KELSON_KEYS={options.results}/keys"]
-            runner.run(package, separately=True, prefix=["env", *variables, "bash", "-c", WITH_STORE, "bash"])
+            prefix = ["env", *variables, "bash", "-c", WITH_STORE, "bash"]
+            for test in runner.pending(package):
+                batches = serial if needs_idle_machine(f"{package.name} {test}") else parallel
+                batches.append(Batch(package, [test], prefix))
+
+    runner.run(parallel, options.jobs)
+    runner.run(serial, jobs=1)
     return runner.judge()
 
 

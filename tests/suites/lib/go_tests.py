@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from lib.checkout import KNOWN
 from lib.control_plane import isolated, link_programs
@@ -53,7 +54,16 @@ class Package:
         return sorted(re.findall(r"^func (Test(?![a-z])\w*)\(\w+ \*testing\.T\)", text, re.MULTILINE))
 
 
-def argument_parser(description: str | None, seconds: int) -> argparse.ArgumentParser:
+class Batch(NamedTuple):
+    """The top-level tests of one process."""
+
+    package: Package
+    tests: Sequence[str]
+    # A command that gets the test program and its flags as arguments.
+    prefix: Sequence[str | Path] = ()
+
+
+def argument_parser(description: str | None, seconds: int, jobs: int = 1) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("kelson", type=Path)
     parser.add_argument("results", type=lambda text: Path(text).resolve())
@@ -61,7 +71,7 @@ def argument_parser(description: str | None, seconds: int) -> argparse.ArgumentP
     parser.add_argument("--only", default="", help="pattern of the top-level tests to run")
     parser.add_argument("--resume", action="store_true", help="keep the outcomes of tests that have run")
     parser.add_argument("--real", type=Path, help="folder with Kubernetes' programs, which run in place of Kelson's")
-    parser.add_argument("--jobs", type=int, default=1, help="test programs that run at the same time")
+    parser.add_argument("--jobs", type=int, default=jobs, help="test programs that run at the same time")
     parser.add_argument("--seconds", type=int, default=seconds, help="time limit of one test program")
     return parser
 
@@ -106,26 +116,23 @@ class Runner:
             found[test] = VERDICTS[verdict]
         return found
 
-    def run(self, package: Package, separately: bool, prefix: Sequence[str | Path] = ()) -> None:
-        """Runs a package. `separately` gives each top-level test a process, and records no subtests."""
-        tests = self.pending(package)
-        if not tests:
-            return
-        package.build()
-        began, done = time.monotonic(), 0
-        with ThreadPoolExecutor(self.options.jobs) as pool:
-            parts = [[test] for test in tests] if separately else [tests]
+    def run(self, batches: Sequence[Batch], jobs: int) -> None:
+        """Runs up to `jobs` processes at the same time, after all their programs are built."""
+        for package in dict.fromkeys(batch.package for batch in batches):
+            package.build()
+
+        began, done, total = time.monotonic(), 0, sum(len(batch.tests) for batch in batches)
+        with ThreadPoolExecutor(jobs) as pool:
+            futures = {pool.submit(self.execute, *batch): batch for batch in batches}
             try:
-                for future in as_completed([pool.submit(self.execute, package, part, prefix) for part in parts]):
-                    found = {
-                        test: outcome for test, outcome in future.result().items() if test in tests or not separately
-                    }
-                    named = {f"{package.name} {test}": outcome for test, outcome in found.items()}
+                for future in as_completed(futures):
+                    batch, found = futures[future], future.result()
+                    named = {f"{batch.package.name} {test}": outcome for test, outcome in found.items()}
                     self.outcomes.record({name: outcome for name, outcome in named.items() if self.counts(name)})
-                    for test in filter(tests.__contains__, found):
+                    for test in batch.tests:
                         done += 1
-                        progress = f"{done}/{len(tests)}, {time.monotonic() - began:.0f} s"
-                        print(f"{found[test]:8}{package.name} {test} ({progress})", flush=True)
+                        progress = f"{done}/{total}, {time.monotonic() - began:.0f} s"
+                        print(f"{found[test]:8}{batch.package.name} {test} ({progress})", flush=True)
             finally:
                 pool.shutdown(cancel_futures=True)
 

@@ -17,7 +17,7 @@ ln -sfn "$kelson" "$results/bin/etcd"
 # The members listen on fixed ports, so they get a network of their own.
 log=$results/robustness.log outcome=0
 cd "$results/module/robustness"
-RESULTS_DIR=$results/reports unshare --net --map-root-user bash -c 'ip link set lo up && exec "$@"' _ \
+RESULTS_DIR=$results/reports "$here/../isolate.py" \
   "$results/robustness.test" -test.timeout 0 -test.run '^TestKelson(Driver|IsRobust)' -runs "$runs" \
   --bin-dir "$results/bin" 2>&1 | tee "$log" | sed -un 's/^robustness: //p' || outcome=1
 grep -E '^ *--- FAIL|^panic' "$log" || true

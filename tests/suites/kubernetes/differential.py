@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from lib.control_plane import TOKEN, api_server, is_isolated, link_programs, restart_isolated
-from lib.outcomes import FAILED, PASSED, KnownFailures
+from lib.outcomes import FAILED, PASSED, KnownFailures, report_totals
 from lib.releases import NEWEST, UPSTREAM, Release, add_release_argument
 
 OBJECTS = UPSTREAM / "vectors/samples"
@@ -214,19 +214,26 @@ def report(options: argparse.Namespace, results: list[Any], known: KnownFailures
 
 def judge(results: list[Any], known: KnownFailures, release: Release) -> bool:
     totals: Counter[str] = Counter()
+    sequences: Counter[str] = Counter()
     outcomes = {}
     for result in results:
         totals.update(result["counts"])
         totals["unsteady"] += any(not signature.startswith(WORDING) for signature in result.get("unsteady", []))
         found = {signature for signature in result["signatures"] if not signature.startswith(WORDING)}
         outcomes.update(dict.fromkeys(found, FAILED) or {f"seed {result['seed']}": PASSED})
+        sequences["passed" if not found else "known" if all(map(known.entry, found)) else "failed"] += 1
+
     print(f"{len(results)} sequences with {totals['requests']} requests, {totals['accepted']} of them valid")
     print(f"equal messages: {totals['refusals'] - totals['other_messages']} of {totals['refusals']} refusals")
     print(f"equal warnings: {totals['warned'] - totals['other_warnings']} of {totals['warned']} responses with some")
     print(f"{totals['unsteady']} sequences had a difference that did not occur in a replay")
     print(f"{totals['undecided']} sequences ended early, because a request could not repeat the times of its object")
-    print("below, each sequence without a difference has passed, and each signature is one failure")
-    return known.judge(outcomes, complete=release == NEWEST and len(results) >= COMPLETE)
+    print(f"{sequences['passed']} sequences have no difference, and {sequences['known']} only listed ones")
+    report_totals(**sequences)
+
+    complaints = known.complaints(outcomes, complete=release == NEWEST and len(results) >= COMPLETE)
+    print(*complaints, f"{len(complaints)} unexpected", sep="\n")
+    return not complaints
 
 
 def write_sample(results: list[Any]) -> None:

@@ -83,8 +83,8 @@ class KnownFailures:
         """Returns the entry that lists a test."""
         return next((name for name, pattern in self.patterns.items() if pattern.fullmatch(test)), None)
 
-    def judge(self, outcomes: dict[str, str], complete: bool = False) -> bool:
-        """Prints the totals and the unexpected outcomes. In a `complete` run, each entry must match a failure."""
+    def complaints(self, outcomes: dict[str, str], complete: bool) -> list[str]:
+        """Describes the unexpected outcomes. In a `complete` run, each entry must match a failure."""
         complaints, used = [], set()
         for test, outcome in sorted(outcomes.items()):
             entry = self.entry(test)
@@ -98,9 +98,13 @@ class KnownFailures:
             complaints += [
                 f"did not occur, but {file} lists it: {e}" for e, file in self.files.items() if e not in used
             ]
-        totals = Counter(outcomes.values())
-        if not totals[PASSED] + totals[FAILED]:
+        if not used:
             complaints.append("no test ran")
+        return complaints
+
+    def judge(self, outcomes: dict[str, str], complete: bool = False) -> bool:
+        """Prints and reports the totals. Returns whether all outcomes are as expected."""
+        complaints, totals = self.complaints(outcomes, complete), Counter(outcomes.values())
         for complaint in complaints:
             print(complaint)
         print(", ".join(f"{totals[outcome]} {outcome}" for outcome in (PASSED, FAILED, SKIPPED)), end="; ")

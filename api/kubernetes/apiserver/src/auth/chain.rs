@@ -45,6 +45,15 @@ enum Link {
     Webhook(Box<WebhookAuthorizer>),
 }
 
+impl Link {
+    fn name(&self) -> String {
+        match self {
+            Link::Local(local) => local.mode.name().to_lowercase(),
+            Link::Webhook(webhook) => webhook.name.clone(),
+        }
+    }
+}
+
 /// Members of `system:masters` may do everything.
 pub struct AuthorizerChain {
     /// Empty without the mode ABAC.
@@ -56,6 +65,8 @@ pub struct AuthorizerChain {
     registry: Arc<Registry>,
     runtime: Handle,
     blocked: Semaphore,
+    /// From Kubernetes 1.37, the reason of an authorizer without an opinion begins with its name.
+    names_authorizers: bool,
 }
 
 impl AuthorizerChain {
@@ -108,7 +119,9 @@ impl AuthorizerChain {
         }
         let runtime = Handle::current();
         let blocked = Semaphore::new(MAX_BLOCKED);
-        let chain = AuthorizerChain { abac, links: ArcSwap::default(), local, http, registry, runtime, blocked };
+        let links = ArcSwap::default();
+        let names_authorizers = config.features.emulated_minor() >= 37;
+        let chain = AuthorizerChain { abac, links, local, http, registry, runtime, blocked, names_authorizers };
         chain.install(configured).map(|()| chain)
     }
 
@@ -156,7 +169,10 @@ impl AuthorizerChain {
             if verdict.allowed || verdict.denied {
                 return verdict;
             }
-            reasons.extend(Some(verdict.reason).filter(|reason| !reason.is_empty()));
+            let reason = verdict.reason;
+            if !reason.is_empty() {
+                reasons.push(if self.names_authorizers { format!("{}: {reason}", link.name()) } else { reason });
+            }
             errors.extend(Some(verdict.error).filter(|error| !error.is_empty()));
         }
         let error = if errors.is_empty() { String::new() } else { aggregate(&errors) };

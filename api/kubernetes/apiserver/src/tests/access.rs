@@ -155,7 +155,7 @@ async fn roles_open_what_they_name() {
 
     cluster.post(BINDINGS, binding("one", "Role", "reader", "ada")).await.ok();
     let message = "configmaps \"a\" is forbidden: User \"ada\" cannot get resource \"configmaps\" in API group \"\" in \
-                   the namespace \"default\": RBAC: role.rbac.authorization.k8s.io \"reader\" not found";
+                   the namespace \"default\": rbac: RBAC: role.rbac.authorization.k8s.io \"reader\" not found";
     let a = format!("{MAPS}/a");
     poll::until(async || cluster.read_as(&ada(), &a).await.body["message"] == message).await;
     cluster.post(ROLES, role("reader", "get,list", "configmaps", &["a"])).await.ok();
@@ -231,7 +231,7 @@ async fn kubelets_reach_what_their_pods_need() {
     cluster.read_as(&kubelet, &format!("{secrets}/other")).await.fails(
         403,
         "secrets \"other\" is forbidden: User \"system:node:n1\" cannot get resource \"secrets\" in API group \"\" in the \
-         namespace \"default\": no relationship found between node 'n1' and this object",
+         namespace \"default\": node: no relationship found between node 'n1' and this object",
     );
     let other = User::new("system:node:n2", &["system:nodes", "system:authenticated"]);
     assert_eq!(cluster.read_as(&other, &used).await.code, 403);

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use kelson_generic::metrics::{Metric, Registry};
+use kelson_generic::metrics::{Metric, Registry, hash_label};
 use kelson_schema::features::{FeatureGates, Gate};
 use serde_json::Value;
 
@@ -25,7 +25,17 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 static RELOADS: Metric = Metric::counter(
     "apiserver_manifest_admission_config_controller_automatic_reloads_total",
     &["apiserver_id_hash", "plugin", "status"],
-    "Attempts to apply changed manifests of an admission plugin.",
+    "Attempts to apply the manifests of an admission plugin, including that at the start.",
+);
+static LAST_RELOAD: Metric = Metric::gauge(
+    "apiserver_manifest_admission_config_controller_automatic_reload_last_timestamp_seconds",
+    &["apiserver_id_hash", "plugin", "status"],
+    "Time of the last attempt to apply the manifests of an admission plugin.",
+);
+static LAST_CONFIG: Metric = Metric::gauge(
+    "apiserver_manifest_admission_config_controller_last_config_info",
+    &["apiserver_id_hash", "hash", "plugin"],
+    "Hash of the manifests that are in effect.",
 );
 
 /// The text of each manifest of a folder.
@@ -76,6 +86,10 @@ impl StaticManifests {
 
     /// Applies changes for ever. A folder with a mistake keeps its earlier objects.
     pub async fn follow(self: Arc<Self>, registry: Arc<Registry>) {
+        for folder in &self.folders {
+            record_load(&registry, folder.plugin, Some(&folder.first));
+        }
+
         let mut tried: Vec<_> = self.folders.iter().map(|folder| Ok(folder.first.clone())).collect();
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -86,22 +100,37 @@ impl StaticManifests {
                 tried.clone_from(&files);
 
                 let plugin = folder.plugin;
-                let status = match files.and_then(|files| parse(plugin, &files)) {
-                    Ok(objects) => {
+                match files.and_then(|files| Ok((parse(plugin, &files)?, files))) {
+                    Ok((objects, files)) => {
                         folder.objects.store(Arc::new(objects));
                         self.changes.fetch_add(1, Ordering::Release);
                         tracing::info!(plugin, "Loaded the changed manifests");
-                        "success"
+                        record_load(&registry, plugin, Some(&files));
                     }
                     Err(error) => {
                         tracing::error!(plugin, error, "Keeping the earlier manifests");
-                        "failure"
+                        record_load(&registry, plugin, None);
                     }
-                };
-                registry.increment(&RELOADS, &[registry.server_hash(), plugin, status]);
+                }
             }
         }
     }
+}
+
+/// `applied` is `None` after a failure.
+fn record_load(registry: &Registry, plugin: &str, applied: Option<&Files>) {
+    let server = registry.server_hash();
+    if let Some(files) = applied {
+        // The hash is that of kube-apiserver, so that the servers of one cluster can be compared.
+        let text: String = files.values().filter(|text| !text.is_empty()).flat_map(|text| [text, "\0"]).collect();
+        let hash = if text.is_empty() { text } else { hash_label(text.as_bytes()) };
+        registry.remove(&LAST_CONFIG, plugin);
+        registry.set(&LAST_CONFIG, &[server, &hash, plugin], 1.0);
+    }
+
+    let labels = [server, plugin, if applied.is_some() { "success" } else { "failure" }];
+    registry.set_now(&LAST_RELOAD, &labels);
+    registry.increment(&RELOADS, &labels);
 }
 
 fn read(folder: &Path) -> Result<Files, String> {

@@ -68,6 +68,22 @@ async fn a_static_policy_also_guards_bindings_and_follows_only_valid_changes() {
 }
 
 #[tokio::test]
+async fn the_metrics_count_the_first_load_and_have_the_hash_of_the_manifests_in_effect() {
+    let folder = tempfile::tempdir().unwrap();
+    write(folder.path(), POLICY);
+    let cluster = Cluster::with(config(PLUGIN, folder.path())).await;
+    let has = async |text: &str| String::from_utf8_lossy(&cluster.get("/metrics").await.text).contains(text);
+    let hash = |text: &str| kelson_generic::metrics::hash_label(format!("{text}\0").as_bytes());
+    poll::until(async || has("Policy\",status=\"success\"} 1\n").await).await;
+    assert!(has(&hash(POLICY)).await);
+
+    let changed = POLICY.replace("'bad'", "'worse'");
+    write(folder.path(), &changed);
+    poll::until(async || has(&hash(&changed)).await).await;
+    assert!(!has(&hash(POLICY)).await);
+}
+
+#[tokio::test]
 async fn a_static_webhook_sees_webhook_configurations_and_leases() {
     let hook = Hook::start(|_| json!({"allowed": false})).await;
     let resources = ["mutatingwebhookconfigurations", "leases"];

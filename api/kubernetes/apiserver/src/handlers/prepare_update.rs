@@ -64,7 +64,7 @@ pub(super) fn check_preconditions(
     let version = version.as_ref().and_then(Value::as_str).unwrap_or("");
     let invalid = |detail: &str| vec![Cause::invalid("metadata.resourceVersion", detail)];
     match if version.is_empty() { Ok(0) } else { version.parse::<u64>() } {
-        Ok(0) if resource.strategy.conditional_updates && !is_indirect => {
+        Ok(0) if request.target.served.resource.strategy.conditional_updates && !is_indirect => {
             // The message names the resource in place of the kind, as upstream's does.
             let causes = invalid("0: must be specified for an update");
             Err(StatusError::invalid_kind(&resource.group, &resource.plural, name, causes))

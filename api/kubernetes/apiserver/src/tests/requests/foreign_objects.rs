@@ -90,3 +90,14 @@ async fn a_kind_that_a_release_has_only_in_beta_is_stored_in_beta() {
     assert_eq!(protobuf::decode(&stored.value).unwrap()["apiVersion"], "resource.k8s.io/v1beta2");
     assert_eq!(cluster.put(&format!("{rules}/a"), created.clone()).await.ok(), created);
 }
+
+#[tokio::test]
+async fn only_the_beta_version_of_a_taint_rule_is_updated_without_a_resource_version() {
+    let cluster = Cluster::of_version(37, true).await;
+    let rules = |version: &str| format!("/apis/resource.k8s.io/{version}/devicetaintrules");
+    let rule = json!({"metadata": {"name": "a"}, "spec": {"taint": {"key": "worn", "effect": "NoSchedule"}}});
+    cluster.post(&rules("v1"), rule.clone()).await.ok();
+
+    cluster.put(&format!("{}/a", rules("v1beta2")), rule.clone()).await.ok();
+    cluster.put(&format!("{}/a", rules("v1")), rule).await.fails_with(422, "must be specified for an update");
+}

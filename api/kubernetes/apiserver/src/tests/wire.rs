@@ -26,6 +26,22 @@ async fn protobuf_bodies_are_read() {
 }
 
 #[tokio::test]
+async fn managed_fields_that_are_no_json_are_discarded() {
+    let cluster = Cluster::new().await;
+    let entry = json!({
+        "manager": "broken", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1",
+        "fieldsV1": {"f:data": {}},
+    });
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a", "managedFields": [entry]}});
+    let mut body = crate::protobuf::encode(&map).unwrap().to_vec();
+    let end = memchr::memmem::find(&body, b"}}").unwrap();
+    body[end] = b']';
+
+    let created = cluster.send(Method::POST, MAPS, "application/vnd.kubernetes.protobuf", body).await.ok();
+    assert_eq!(created["metadata"].get("managedFields"), None);
+}
+
+#[tokio::test]
 async fn unknown_and_duplicate_fields_are_told() {
     let cluster = Cluster::new().await;
     let body = r#"{"metadata":{"name":"a"},"data":{"k":"v"},"dota":{},"data":{"k":"w"}}"#;

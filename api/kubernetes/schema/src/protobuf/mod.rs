@@ -321,11 +321,7 @@ fn value(
                     inner.skip(wire)?;
                 }
             }
-            if raw.is_empty() {
-                Value::Null
-            } else {
-                serde_json::from_slice(raw).map_err(|_| DecodeError::Embedded(name))?
-            }
+            if raw.is_empty() { Value::Null } else { embedded_json(raw, name)? }
         }
         Shape::List(item) => {
             // A list as a map's value is a message with the elements in field 1.
@@ -354,6 +350,15 @@ fn value(
             Value::Object(object)
         }
     })
+}
+
+fn embedded_json(raw: &[u8], field: &'static str) -> Result<Value, DecodeError> {
+    match serde_json::from_slice(raw) {
+        Ok(value) => Ok(value),
+        // Malformed managed fields fail no request. A string is no set of fields, so the field manager discards them.
+        Err(_) if field == "fieldsV1" => Ok(String::from_utf8_lossy(raw).into()),
+        Err(_) => Err(DecodeError::Embedded(field)),
+    }
 }
 
 /// Go's strings hold any bytes, such as a message that a kubelet has cut within a character. Its JSON has a

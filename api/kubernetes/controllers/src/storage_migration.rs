@@ -209,8 +209,8 @@ impl StorageMigrator {
                     continue;
                 }
                 let unchanged = json!({"metadata": {"resourceVersion": metadata.resource_version}});
-                let ObjectMeta { namespace, name, .. } = &metadata;
-                match client.patch::<IgnoredAny>(gvr, namespace, name, "", PatchKind::Merge, &unchanged).await {
+                let path = gvr.path(&metadata.namespace, &metadata.name, "");
+                match client.patch_as(&path, MIGRATOR, PatchKind::Merge, &unchanged).await {
                     Err(error) if !error.is_conflict() && !error.is_not_found() => return Err(error),
                     _ => {}
                 }

@@ -387,6 +387,18 @@ impl Client {
         decode(&self.fetch(Method::PATCH, gvr.path(namespace, name, subresource), kind.media_type(), body).await?)
     }
 
+    /// Patches the object or subresource at a [`Gvr::path`] under the name of a field manager.
+    pub async fn patch_as(
+        &self,
+        path: &str,
+        manager: &str,
+        kind: PatchKind,
+        patch: &impl Serialize,
+    ) -> Result<(), ApiError> {
+        let path = with_query(path.into(), &ListParams::default(), &[("fieldManager", manager)]);
+        self.fetch(Method::PATCH, path, kind.media_type(), serde_json::to_vec(patch)?.into()).await.map(drop)
+    }
+
     /// Server-side apply to the object or subresource at a [`Gvr::path`]. The response is not read.
     pub async fn apply(&self, path: &str, options: ApplyOptions<'_>, object: &impl Serialize) -> Result<(), ApiError> {
         let query = [("fieldManager", options.manager), ("force", "true")];

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use super::encode;
+use super::{corrupt_object, encode};
 use crate::cache::Entry;
 use crate::request::ApiRequest;
 use crate::request::query::resource_version;
@@ -22,7 +22,11 @@ pub async fn get(request: &ApiRequest<'_>) -> Answer {
         let entry = request.cache().get(&key).ok_or_else(missing)?;
         return encode::entry(request, StatusCode::OK, &entry);
     }
-    let object = request.cluster.store.get(key).await?.object.ok_or_else(missing)?;
-    let entry = Entry::new(target.resource(), &object).ok_or_else(|| StatusError::undecodable(&object.key))?;
+
+    let object = match request.cluster.store.get(key).await {
+        Ok(got) => got.object.ok_or_else(missing)?,
+        Err(error) => return Err(corrupt_object::failed_get(request, error).await),
+    };
+    let entry = Entry::new(target.resource(), &object).ok_or_else(|| corrupt_object::undecodable(&object))?;
     encode::entry(request, StatusCode::OK, &entry)
 }

@@ -4,6 +4,7 @@
 mod apply;
 mod component_status;
 mod continue_token;
+mod corrupt_object;
 mod create;
 mod decode;
 mod delete;

@@ -1,10 +1,9 @@
 //! Deleting an object that cannot be decrypted or decoded, without admission and finalizers.
 
-use bytes::Bytes;
 use http::StatusCode;
-use kelson_wire::store::{ListOptions, Written};
+use kelson_wire::store::Written;
 
-use super::encode;
+use super::{corrupt_object, encode};
 use crate::auth::Decision;
 use crate::cache::Entry;
 use crate::kinds;
@@ -32,10 +31,8 @@ pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> Answer {
 
     let store = &request.cluster.store;
     let key = resource.key(&request.target.namespace, name);
-    // Unlike a get, a list also returns a value that cannot be decrypted.
-    let listed = store.list(Bytes::from(key.clone()), ListOptions { limit: 1, ..ListOptions::default() }).await?;
-    let stored = listed.objects.into_iter().find(|object| object.key == key);
-    let stored = stored.ok_or_else(|| StatusError::not_found(resource, name))?;
+    let stored =
+        corrupt_object::read_any_value(request).await?.ok_or_else(|| StatusError::not_found(resource, name))?;
     if Entry::new(resource, &stored).is_some() {
         let why = format!(
             "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: unsafe \

@@ -38,6 +38,26 @@ async fn an_undecodable_object_fails_the_lists_that_would_contain_it() {
 }
 
 #[tokio::test]
+async fn from_1_37_the_error_of_a_list_names_up_to_100_corrupt_objects() {
+    let older = Cluster::of_version(36, false).await;
+    plant(&older.store, KEY, ENCRYPTED).await;
+    older.get(SECRETS).await.fails_with(500, "Internal error occurred: unable to transform key");
+
+    let cluster = Cluster::new().await;
+    for number in 0..=100 {
+        plant(&cluster.store, &format!("{KEY}{number:03}"), "{").await;
+    }
+    cluster.get(&format!("{SECRETS}/b000")).await.fails_with(500, "StorageError: corrupt object");
+
+    let status = cluster.get(SECRETS).await.body;
+    assert_eq!(status["reason"], "StorageReadError");
+    let (last, causes) = status["details"]["causes"].as_array().unwrap().split_last().unwrap();
+    assert_eq!(causes.len(), 100);
+    assert_eq!(causes[99]["field"], format!("{KEY}099"));
+    assert_eq!(last["reason"], "FieldValueTooMany");
+}
+
+#[tokio::test]
 async fn an_undecodable_object_ends_watches_and_is_not_reported_as_deleted() {
     let cluster = Cluster::new().await;
     cluster.post(SECRETS, named("b")).await.ok();

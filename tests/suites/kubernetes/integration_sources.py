@@ -158,6 +158,22 @@ process.Config.ContentType = ""
 return process.Stop, servertesting.TestServer{ClientConfig: process.Config, ServerOpts: chosen}, nil
 """
 
+# A case of a test of pods changes feature gates, which a program that is running does not see.
+SERVER_FOR_CASE = """
+server := kubeapiservertesting.StartTestServerOrDie(t, nil, framework.DefaultTestServerFlags(), framework.SharedEtcd())
+defer server.TearDownFn()
+client := clientset.NewForConfigOrDie(server.ClientConfig)
+framework.CreateNamespaceOrDie(client, ns.Name, t)
+"""
+
+# TestPriorityLevelIsolation compares two clients that must wait for seats. With cheap requests they wait for their own
+# CPU instead. So each list examines these namespaces, and returns none.
+NAMESPACES_TO_EXAMINE = """
+for number := range 10000 {
+    framework.CreateNamespaceOrDie(loopbackClient, fmt.Sprint("examined-", number), t)
+}
+"""
+
 
 def add_import(file: Path, package: str) -> None:
     if not re.search(rf'^\t?"{package}"$', file.read_text(), re.MULTILINE):
@@ -214,6 +230,18 @@ def redirect_controllers(kubernetes: Path) -> None:
         insert(kubernetes / name, start_of(function), if_separate(f"return {result}"))
 
 
+def adapt_tests(tests: Path) -> None:
+    # All alpha gates include CBOR, which Kelson does not serve.
+    without_cbor = r"\g<0>,ClientsAllowCBOR=false,ClientsPreferCBOR=false"
+    replace_once(tests / "apiserver/apidefinitions/helper.go", "AllAlpha=true,AllBeta=true", without_cbor)
+    replace_once(tests / "pods/pods_test.go", r"test\.featureOverrides\)\n\t+\}$", r"\g<0>" + SERVER_FOR_CASE)
+
+    isolation = tests / "apiserver/flowcontrol/concurrency_test.go"
+    insert(isolation, r"^\tqueueLength := 50$", NAMESPACES_TO_EXAMINE)
+    for client in ("noxu1Client", "noxu2Client"):
+        replace_once(isolation, rf"{client}\..*ListOptions\{{", r'\g<0>LabelSelector: "absent"')
+
+
 def tests_in(folder: Path) -> list[str]:
     """Returns the top-level tests of a package that `combine` has changed."""
     text = "".join(file.read_text() for file in folder.glob("*_suite.go"))
@@ -255,6 +283,7 @@ def prepare(workspace: Workspace) -> None:
     shutil.copytree(UPSTREAM / "external", kubernetes / "test/external")
     redirect_servers(kubernetes)
     redirect_controllers(kubernetes)
+    adapt_tests(kubernetes / "test/integration")
     combine(kubernetes, folders(kubernetes, "_test.go"))
     # Files of Go modules lose their permissions.
     (kubernetes / "test/integration/client/testdata/exec-plugin.sh").chmod(0o755)

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
-from kubernetes.integration import WITH_STORE, CombinedPackage
+from kubernetes.integration import JOBS, WITH_STORE, CombinedPackage
 from kubernetes.integration_sources import KUBERNETES
 from lib.checkout import KNOWN
 from lib.control_plane import link_programs
@@ -101,7 +101,7 @@ class SchedulerRunner(Runner):
 
 
 def main() -> bool:
-    parser = argument_parser(__doc__, seconds=1200)
+    parser = argument_parser(__doc__, seconds=1200, jobs=JOBS)
     parser.add_argument("--peers", type=Path, required=True, help="folder with Kubernetes' kube-apiserver")
     parser.add_argument("--server", type=Path, help="another build of Kelson for the API server and the store")
     options = parser.parse_args()

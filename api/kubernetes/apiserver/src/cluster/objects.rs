@@ -18,6 +18,8 @@ const MAX_ATTEMPTS: usize = 64;
 /// Largest Secret or ConfigMap that is stored as JSON, in bytes. Base64 and escapes can make the allowed 1 MiB of data
 /// larger than the 1.5 MiB that a store accepts.
 const MAX_DATA_JSON: usize = 1 << 20;
+/// The empty fields `contentEncoding` and `contentType`, with which kube-apiserver ends a value in protobuf.
+const ENVELOPE_END: &[u8] = b"\x1a\0\x22\0";
 
 /// An object as the store has it, parsed.
 pub(crate) struct CurrentObject {
@@ -205,7 +207,9 @@ impl ClusterState {
         let beta_version = self.beta_storage_version(resource);
         let encode = || {
             let in_beta = beta_version.and_then(|version| with_api_version(json, version));
-            let encoded = Bytes::from(protobuf::encode_text(in_beta.as_deref().unwrap_or(json))?);
+            let mut encoded = protobuf::encode_text(in_beta.as_deref().unwrap_or(json))?;
+            encoded.extend_from_slice(ENVELOPE_END);
+            let encoded = Bytes::from(encoded);
             (protobuf::stored_json(&encoded).ok()? == json).then_some(encoded)
         };
         let is_compact = (self.config.data_as_protobuf || json.len() > MAX_DATA_JSON) && has_data();

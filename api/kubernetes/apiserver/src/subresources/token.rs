@@ -39,8 +39,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let account = cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     check_names(request, &body, &account)?;
-    // Only tokens for webhooks have them, which are in alpha.
-    if let Some(attestations) = body["spec"].get("attestations") {
+    // Only tokens for webhooks have attestations. They are in alpha, and `bind` refuses them.
+    let is_for_webhook = body["spec"]["boundObjectRef"]["kind"].as_str().is_some_and(is_webhook_configuration);
+    if let Some(attestations) = body["spec"].get("attestations").filter(|_| !is_for_webhook) {
         let detail =
             format!("{attestations}: attestations may only be specified with a webhook bound object reference");
         return Err(StatusError::invalid_kind(GROUP, KIND, "", vec![Cause::invalid("spec.attestations", &detail)]));
@@ -159,11 +160,15 @@ fn check_expiration(seconds: i64) -> ApiResult<()> {
     Err(StatusError::invalid_kind(GROUP, KIND, "", vec![cause]))
 }
 
+fn is_webhook_configuration(kind: &str) -> bool {
+    matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+}
+
 /// Kubernetes binds tokens to webhook configurations with an alpha gate since 1.37, and names it while it is off.
 fn cannot_bind(api_version: &str, kind: &str) -> StatusError {
     let gate = Gate::APIServerWebhookAuthenticationToken;
     let lacks_gate = api_version == "admissionregistration.k8s.io/v1"
-        && matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+        && is_webhook_configuration(kind)
         && FeatureGates::current().emulated_minor() >= 37
         && !features::enabled(gate);
     let hint = if lacks_gate { format!(" (feature gate {} is disabled)", gate.name()) } else { String::new() };

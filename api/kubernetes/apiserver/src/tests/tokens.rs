@@ -94,7 +94,8 @@ async fn token_requests_are_checked() {
     ask(reference("ConfigMap", "a")).await.fails(400, "cannot bind token to object of type /v1, Kind=ConfigMap");
     let webhook =
         json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "name": "a"});
-    ask(json!({"boundObjectRef": webhook})).await.fails(
+    let attestations = json!({"admissionReviewAPIGroups": ["apps"]});
+    ask(json!({"boundObjectRef": webhook, "audiences": ["a"], "attestations": attestations})).await.fails(
         400,
         "cannot bind token to object of type admissionregistration.k8s.io/v1, Kind=MutatingWebhookConfiguration \
          (feature gate APIServerWebhookAuthenticationToken is disabled)",

@@ -11,7 +11,7 @@ async fn secrets_and_config_maps_can_be_stored_as_protobuf() {
         let key = Bytes::from(format!("/registry/{plural}/default/a"));
         let is_compact = async || {
             let stored = cluster.store.get(key.clone()).await.unwrap().object.unwrap().value;
-            stored.starts_with(b"k8s\0") && stored.len() < 3_800
+            stored.starts_with(b"k8s\0") && stored.ends_with(b"\x1a\0\x22\0") && stored.len() < 3_800
         };
         let object = json!({"metadata": {"name": "a", "finalizers": ["a.test/b"]}, "data": {"a": text, "b": ""}});
         let created = cluster.post(path, object).await.ok();

@@ -173,6 +173,8 @@ fn targets(level: LevelFilter) -> Targets {
         .with_target("openraft", LevelFilter::ERROR)
         // It logs the errors of membership changes that it also returns, such as an ordinary change of the leader.
         .with_target("openraft::raft::api::management", LevelFilter::OFF)
+        // It logs each request that meets an ordinary shutdown. The core logs any other reason for its stop.
+        .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_targets(parts.map(|part| (part, level)))
 }
 
@@ -292,5 +294,6 @@ mod tests {
         let is_logged = |target| targets(LevelFilter::DEBUG).would_enable(target, &tracing::Level::ERROR);
         assert!(is_logged("openraft::core::raft_core"));
         assert!(!is_logged("openraft::raft::api::management"));
+        assert!(!is_logged("openraft::raft::raft_inner"));
     }
 }

@@ -173,8 +173,6 @@ fn targets(level: LevelFilter) -> Targets {
         .with_target("openraft", LevelFilter::ERROR)
         // It logs the errors of membership changes that it also returns, such as an ordinary change of the leader.
         .with_target("openraft::raft::api::management", LevelFilter::OFF)
-        // It logs each request that meets an ordinary shutdown. The core logs any other reason for its stop.
-        .with_target("openraft::raft::raft_inner", LevelFilter::OFF)
         .with_targets(parts.map(|part| (part, level)))
 }
 
@@ -214,9 +212,17 @@ impl<S: tracing::Subscriber> Layer<S> for Forward {
         };
         let mut collected = Collected::default();
         event.record(&mut collected);
+        if reports_shutdown(metadata.target(), &collected.message) {
+            return;
+        }
         let caller = caller(metadata.file().unwrap_or_else(|| metadata.target()), metadata.line().unwrap_or(0));
         logger.write(level, &caller, &collected.message, &collected.fields);
     }
+}
+
+/// openraft logs an error for each request that meets an ordinary shutdown.
+fn reports_shutdown(target: &str, message: &str) -> bool {
+    target == "openraft::raft::raft_inner" && message.ends_with("error: raft stopped")
 }
 
 #[derive(Default)]
@@ -294,6 +300,13 @@ mod tests {
         let is_logged = |target| targets(LevelFilter::DEBUG).would_enable(target, &tracing::Level::ERROR);
         assert!(is_logged("openraft::core::raft_core"));
         assert!(!is_logged("openraft::raft::api::management"));
-        assert!(!is_logged("openraft::raft::raft_inner"));
+    }
+
+    #[test]
+    fn only_the_ordinary_stop_of_openraft_is_a_shutdown() {
+        let is_shutdown = |message| reports_shutdown("openraft::raft::raft_inner", message);
+        assert!(is_shutdown("RaftInner<_>::recv_msg: error: raft stopped"));
+        assert!(!is_shutdown("RaftInner<_>::recv_msg: error: panicked"));
+        assert!(!is_shutdown("RaftInner<_>::recv_msg: response dropped without a reply while RaftCore is running"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use kelson_generic::metrics::{Metric, Registry, hash_label};
@@ -21,6 +21,8 @@ const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 const SUFFIX: &str = ".static.k8s.io";
 /// Time between two reads of a folder. Contents are compared, which also notices an exchanged link.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// A folder that stays invalid is reported again after this time, so that an alert on the failures keeps firing.
+const RETRY_INTERVAL: Duration = Duration::from_secs(if cfg!(test) { 1 } else { 60 });
 
 static RELOADS: Metric = Metric::counter(
     "apiserver_manifest_admission_config_controller_automatic_reloads_total",
@@ -91,12 +93,14 @@ impl StaticManifests {
         }
 
         let mut tried: Vec<_> = self.folders.iter().map(|folder| Ok(folder.first.clone())).collect();
+        let mut failures: Vec<Option<Instant>> = vec![None; self.folders.len()];
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
-            for (folder, tried) in self.folders.iter().zip(&mut tried) {
+            for ((folder, tried), failed_at) in self.folders.iter().zip(&mut tried).zip(&mut failures) {
                 let path = folder.path.clone();
                 let files = tokio::task::spawn_blocking(move || read(&path)).await.ok();
-                let Some(files) = files.filter(|files| files != tried) else { continue };
+                let is_retry = failed_at.is_some_and(|time| time.elapsed() >= RETRY_INTERVAL);
+                let Some(files) = files.filter(|files| is_retry || files != tried) else { continue };
                 tried.clone_from(&files);
 
                 let plugin = folder.plugin;
@@ -106,10 +110,12 @@ impl StaticManifests {
                         self.changes.fetch_add(1, Ordering::Release);
                         tracing::info!(plugin, "Loaded the changed manifests");
                         record_load(&registry, plugin, Some(&files));
+                        *failed_at = None;
                     }
                     Err(error) => {
                         tracing::error!(plugin, error, "Keeping the earlier manifests");
                         record_load(&registry, plugin, None);
+                        *failed_at = Some(Instant::now());
                     }
                 }
             }

@@ -84,6 +84,17 @@ async fn the_metrics_count_the_first_load_and_have_the_hash_of_the_manifests_in_
 }
 
 #[tokio::test]
+async fn a_folder_that_stays_invalid_counts_as_a_failure_again() {
+    let folder = tempfile::tempdir().unwrap();
+    write(folder.path(), POLICY);
+    let cluster = Cluster::with(config(PLUGIN, folder.path())).await;
+
+    write(folder.path(), "{");
+    let repeated = regex::bytes::Regex::new(r#"reloads_total.*Policy",status="failure"\} [3-9]"#).unwrap();
+    poll::until(async || repeated.is_match(&cluster.get("/metrics").await.text)).await;
+}
+
+#[tokio::test]
 async fn a_static_webhook_sees_webhook_configurations_and_leases() {
     let hook = Hook::start(|_| json!({"allowed": false})).await;
     let resources = ["mutatingwebhookconfigurations", "leases"];

@@ -39,19 +39,13 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let account = cluster.load(target.resource(), &target.namespace, &target.name).await?.value;
     check_names(request, &body, &account)?;
-    // Only tokens for webhooks have attestations. They are in alpha, and `bind` refuses them.
-    let is_for_webhook = body["spec"]["boundObjectRef"]["kind"].as_str().is_some_and(is_webhook_configuration);
-    if let Some(attestations) = body["spec"].get("attestations").filter(|_| !is_for_webhook) {
-        let detail =
-            format!("{attestations}: attestations may only be specified with a webhook bound object reference");
-        return Err(StatusError::invalid_kind(GROUP, KIND, "", vec![Cause::invalid("spec.attestations", &detail)]));
-    }
     let uid = metadata_text(&account, "uid");
 
     let mut audiences: Vec<String> = serde_json::from_value(body["spec"]["audiences"].clone()).unwrap_or_default();
     if audiences.is_empty() {
         audiences = request.access.authenticator.audiences.clone();
     }
+    check_attestations(&body["spec"], &audiences)?;
     let mut expiration = body["spec"]["expirationSeconds"].as_i64().unwrap_or(3600);
     check_expiration(expiration)?;
     complete(&mut body, &account, &audiences)?;
@@ -160,17 +154,38 @@ fn check_expiration(seconds: i64) -> ApiResult<()> {
     Err(StatusError::invalid_kind(GROUP, KIND, "", vec![cause]))
 }
 
-fn is_webhook_configuration(kind: &str) -> bool {
-    matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+/// Kubernetes binds tokens to webhook configurations since 1.37, with an alpha gate.
+fn is_webhook_reference(api_version: &str, kind: &str) -> bool {
+    api_version == "admissionregistration.k8s.io/v1"
+        && matches!(kind, "ValidatingWebhookConfiguration" | "MutatingWebhookConfiguration")
+        && FeatureGates::current().emulated_minor() >= 37
 }
 
-/// Kubernetes binds tokens to webhook configurations with an alpha gate since 1.37, and names it while it is off.
+/// Only tokens for webhooks have attestations. Their values are not checked, because [`bind`] refuses such tokens.
+fn check_attestations(spec: &Value, audiences: &[String]) -> ApiResult<()> {
+    let reference = |field: &str| spec["boundObjectRef"][field].as_str().unwrap_or("");
+    let attestations = &spec["attestations"];
+    let count = attestations.as_object().map_or(0, serde_json::Map::len);
+    let invalid = |why: &str| Cause::invalid("spec.attestations", &format!("{attestations}: {why}"));
+
+    let mut causes = Vec::new();
+    if is_webhook_reference(reference("apiVersion"), reference("kind")) {
+        if audiences.len() != 1 {
+            let detail = format!("{}: must be length 1 when bound to a webhook config", Value::from(audiences));
+            causes.push(Cause::invalid("spec.audiences", &detail));
+        }
+        if count != 1 {
+            causes.push(invalid("webhook bound requests require exactly one admissionReviewAPIGroups attestation"));
+        }
+    } else if count > 0 {
+        causes.push(invalid("attestations may only be specified with a webhook bound object reference"));
+    }
+    if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid_kind(GROUP, KIND, "", causes)) }
+}
+
 fn cannot_bind(api_version: &str, kind: &str) -> StatusError {
     let gate = Gate::APIServerWebhookAuthenticationToken;
-    let lacks_gate = api_version == "admissionregistration.k8s.io/v1"
-        && is_webhook_configuration(kind)
-        && FeatureGates::current().emulated_minor() >= 37
-        && !features::enabled(gate);
+    let lacks_gate = is_webhook_reference(api_version, kind) && !features::enabled(gate);
     let hint = if lacks_gate { format!(" (feature gate {} is disabled)", gate.name()) } else { String::new() };
     let GroupVersion { group, version } = GroupVersion::parse(api_version);
     StatusError::bad_request(format!("cannot bind token to object of type {group}/{version}, Kind={kind}{hint}"))

@@ -95,6 +95,11 @@ async fn token_requests_are_checked() {
     let webhook =
         json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration", "name": "a"});
     let attestations = json!({"admissionReviewAPIGroups": ["apps"]});
+    ask(json!({"boundObjectRef": webhook})).await.fails_with(422, "require exactly one admissionReviewAPIGroups");
+    ask(json!({"boundObjectRef": webhook, "audiences": ["a", "b"]})).await.fails_with(422, "must be length 1");
+    let mut other_group = reference("MutatingWebhookConfiguration", "a");
+    other_group["attestations"] = attestations.clone();
+    ask(other_group).await.fails_with(422, "attestations may only be specified");
     ask(json!({"boundObjectRef": webhook, "audiences": ["a"], "attestations": attestations})).await.fails(
         400,
         "cannot bind token to object of type admissionregistration.k8s.io/v1, Kind=MutatingWebhookConfiguration \

@@ -19,7 +19,7 @@ pub(super) fn with_prefix(store: Arc<dyn Store>, prefix: Prefix) -> Arc<dyn Stor
 
 /// Begins and ends with a slash.
 #[derive(Clone)]
-pub(super) struct Prefix(Bytes);
+pub(crate) struct Prefix(Bytes);
 
 impl Prefix {
     pub fn new(prefix: &str) -> Prefix {

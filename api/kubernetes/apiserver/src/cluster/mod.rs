@@ -4,7 +4,7 @@
 mod core_resources;
 mod credentials;
 mod event_leases;
-mod key_prefix;
+pub(crate) mod key_prefix;
 mod objects;
 mod state;
 mod storage_version;

@@ -8,7 +8,7 @@ use kelson_schema::features::{self, Gate};
 use kelson_wire::store::{ListOptions, Object, StoreError};
 
 use crate::cache::Entry;
-use crate::registry::Resource;
+use crate::cluster::key_prefix::Prefix;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
 
@@ -48,17 +48,21 @@ pub(super) fn undecodable(object: &Object) -> StatusError {
 
 /// # Errors
 /// 500 if a list has any such `keys`. The cache does not keep the reason for each, which a get reports.
-pub(super) fn check_list<'a>(resource: &Resource, keys: impl Iterator<Item = &'a Bytes>) -> ApiResult<()> {
-    let keys: Vec<_> = keys.take(MAX_CAUSES).collect();
+pub(super) fn check_list<'a>(request: &ApiRequest<'_>, keys: impl Iterator<Item = &'a Bytes>) -> ApiResult<()> {
+    let config = &request.cluster.config;
+    let keys: Vec<_> = keys.take(MAX_CAUSES).map(|key| Prefix::new(&config.store_prefix).stored(key.clone())).collect();
     let Some((first, others)) = keys.split_first() else { return Ok(()) };
     if !is_enabled() {
         let key = String::from_utf8_lossy(first);
         return Err(StatusError::internal(format!("unable to transform key {key:?}: {REMEDY}")));
     }
 
-    let name = resource.qualified();
+    let resource = request.resource();
     let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
-    let message = format!("failed to read one or more {name} from the storage: {}{more}", storage_error(first, REMEDY));
+    let mut message = format!("failed to read one or more {} from the storage", resource.qualified());
+    if config.features.emulated_minor() >= 37 {
+        message = format!("{message}: {}{more}", storage_error(first, REMEDY));
+    }
     let mut error = StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "StorageReadError", message);
     for key in &keys {
         error = error.with_cause("UnexpectedServerResponse", storage_error(key, REMEDY), &String::from_utf8_lossy(key));

@@ -259,7 +259,7 @@ async fn cut(listing: Listing<'_>, snapshot: Snapshot) -> ApiResult<Page> {
     let Snapshot { revision, entries, remaining, undecodable } = snapshot;
     // Only the name of an undecodable object is known, so no other requirement can rule it out.
     let may_match = |key: &&Bytes| selector.name().is_none_or(|name| key.ends_with(format!("/{name}").as_bytes()));
-    corrupt_object::check_list(request.resource(), undecodable.iter().filter(may_match))?;
+    corrupt_object::check_list(request, undecodable.iter().filter(may_match))?;
     if selector.is_empty() {
         let next = match entries.last() {
             Some(last) if remaining > 0 => Continue::after(prefix, &last.key, revision, Some(remaining)),

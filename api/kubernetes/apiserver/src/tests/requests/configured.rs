@@ -49,6 +49,7 @@ async fn a_secret_whose_key_was_dropped_is_served_from_the_cache_and_not_deleted
     cluster.get(SECRETS).await.ok();
     std::fs::write(&file, encryption(&["b"])).unwrap();
     poll::until(async || cluster.get(&path).await.code == 500).await;
+    cluster.get(&path).await.fails_with(500, "data from the storage is not transformable");
     assert_eq!(cluster.delete(&path, json!({})).await.code, 500);
     assert_eq!(cluster.get(&selected).await.ok()["items"][0]["metadata"]["name"], "s");
     assert_eq!(cluster.watch(&format!("{selected}&watch=1")).await.brief().await, ("ADDED".into(), "s".into()));

@@ -231,9 +231,8 @@ def redirect_controllers(kubernetes: Path) -> None:
 
 
 def adapt_tests(tests: Path) -> None:
-    # All alpha gates include CBOR, which Kelson does not serve.
-    without_cbor = r"\g<0>,ClientsAllowCBOR=false,ClientsPreferCBOR=false"
-    replace_once(tests / "apiserver/apidefinitions/helper.go", "AllAlpha=true,AllBeta=true", without_cbor)
+    # With all alpha gates the clients send CBOR, which Kelson does not accept.
+    replace_once(tests / "apiserver/apidefinitions/helper.go", "AllAlpha=true,", "")
     replace_once(tests / "pods/pods_test.go", r"test\.featureOverrides\)\n\t+\}$", r"\g<0>" + SERVER_FOR_CASE)
 
     isolation = tests / "apiserver/flowcontrol/concurrency_test.go"

@@ -235,6 +235,12 @@ def adapt_tests(tests: Path) -> None:
     replace_once(tests / "apiserver/apidefinitions/helper.go", "AllAlpha=true,", "")
     replace_once(tests / "pods/pods_test.go", r"test\.featureOverrides\)\n\t+\}$", r"\g<0>" + SERVER_FOR_CASE)
 
+    # These tests expect the hash of the server's host name in metrics. external.go gives the process that name.
+    for name in ("oidc/oidc", "cel/static_policy", "admissionwebhook/static_manifest"):
+        file = tests / f"apiserver/{name}_test.go"
+        setting = r'SetHostnameFuncForTests\(("\w+")\)'
+        file.write_text(re.sub(setting, r'\g<0>; os.Setenv("TEST_HOST_NAME", \1)', file.read_text()))
+
     isolation = tests / "apiserver/flowcontrol/concurrency_test.go"
     insert(isolation, r"^\tqueueLength := 50$", NAMESPACES_TO_EXAMINE)
     for client in ("noxu1Client", "noxu2Client"):

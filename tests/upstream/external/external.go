@@ -54,6 +54,10 @@ var latest atomic.Pointer[Server]
 func start(ctx context.Context, program string, arguments []string) (*os.Process, <-chan struct{}, error) {
 	fmt.Fprintln(os.Stderr, "starting", program, strings.Join(arguments, " "))
 	command := exec.CommandContext(ctx, program, arguments...)
+	if name := os.Getenv("TEST_HOST_NAME"); name != "" {
+		wrapper := []string{"--uts", "sh", "-c", `hostname "$0" && exec "$@"`, name, program}
+		command = exec.CommandContext(ctx, "unshare", append(wrapper, arguments...)...)
+	}
 	command.Stdout, command.Stderr = os.Stderr, os.Stderr
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
 	command.WaitDelay = stopTimeout

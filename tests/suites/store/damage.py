@@ -16,6 +16,8 @@ import tempfile
 import time
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from lib.arguments import path_parser
@@ -35,6 +37,8 @@ KINDS = {
     "log-end": (["log-end"], 1),
     "peers": (["peers"], 1),
 }
+# Two clusters run at the same time: their ports by KELSON_STORE_SEGMENTS_FROM.
+FIRST_PORTS = {"0": 2379, "never": 2479}
 RESTARTS = [None, None, signal.SIGKILL, signal.SIGTERM]
 # The share of the restarts with a damaged log during which another member is down. No repair is safe then.
 WITHOUT_PEER = 0.2
@@ -48,7 +52,8 @@ class Member:
     def __init__(self, kelson: Path, number: int, scratch: Path, logs: Path, segments_from: str) -> None:
         self.kelson = kelson
         self.name = f"m{number}"
-        self.port = 2379 + 10 * number
+        self.first_port = FIRST_PORTS[segments_from]
+        self.port = self.first_port + 10 * number
         self.peer_url = f"http://127.0.0.1:{self.port + 1}"
         self.data = scratch / self.name
         self.log = logs / f"{self.name}-segments-from-{segments_from}.log"
@@ -62,7 +67,7 @@ class Member:
 
     def launch(self, state: str) -> subprocess.Popen[bytes]:
         url = f"http://127.0.0.1:{self.port}"
-        cluster = ",".join(f"m{number}=http://127.0.0.1:{2380 + 10 * number}" for number in range(3))
+        cluster = ",".join(f"m{number}=http://127.0.0.1:{self.first_port + 1 + 10 * number}" for number in range(3))
         flags = [f"--name={self.name}", f"--data-dir={self.data}", "--snapshot-count=100"]
         flags += [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
         flags += [f"--listen-peer-urls={self.peer_url}", f"--initial-advertise-peer-urls={self.peer_url}"]
@@ -244,6 +249,31 @@ def print_table(outcomes: Counter[tuple[str, str]]) -> None:
         print(f"| {kind} | " + " | ".join(str(outcomes[kind, outcome]) for outcome in columns) + " |")
 
 
+def run_seeds(
+    kelson: Path, logs: Path, segments_from: str, seeds: list[int]
+) -> tuple[Counter[tuple[str, str]], Counter[str]]:
+    """Returns the runs by kind of file and outcome, and the checked responses by kind."""
+    outcomes: Counter[tuple[str, str]] = Counter()
+    answers: Counter[str] = Counter()
+    # A cluster is replaced only after a failed run.
+    while seeds:
+        with contextlib.ExitStack() as stack:
+            cluster = Cluster(kelson, logs, segments_from, stack)
+            is_sound = True
+            while seeds and is_sound:
+                seed = seeds.pop(0)
+                try:
+                    kind, outcome, what = cluster.run(seed)
+                except (Stopped, NoAnswer, WrongData, TimeoutError) as error:
+                    kind, outcome, what = "see the log", "failed", repr(error)
+                if cluster.load.wrong:
+                    outcome, what = "failed", f"{what}: {cluster.load.wrong}"
+                outcomes[kind, outcome] += 1
+                is_sound = checked(f"seed {seed}: {what}: {outcome}", outcome != "failed")
+            answers += cluster.load.checked
+    return outcomes, answers
+
+
 def main() -> None:
     parser = path_parser(__doc__, "kelson", "results")
     parser.add_argument("--first", type=int, default=1, help="the first seed")
@@ -255,26 +285,12 @@ def main() -> None:
     logs = options.results / "logs"
     logs.mkdir(parents=True)
 
-    outcomes: Counter[tuple[str, str]] = Counter()
-    answers: Counter[str] = Counter()
-    for parity, segments_from in enumerate(["0", "never"]):
-        seeds = [seed for seed in range(options.first, options.first + options.runs) if seed % 2 == parity]
-        # A cluster is replaced only after a failed run.
-        while seeds:
-            with contextlib.ExitStack() as stack:
-                cluster = Cluster(options.kelson, logs, segments_from, stack)
-                is_sound = True
-                while seeds and is_sound:
-                    seed = seeds.pop(0)
-                    try:
-                        kind, outcome, what = cluster.run(seed)
-                    except (Stopped, NoAnswer, WrongData, TimeoutError) as error:
-                        kind, outcome, what = "see the log", "failed", repr(error)
-                    if cluster.load.wrong:
-                        outcome, what = "failed", f"{what}: {cluster.load.wrong}"
-                    outcomes[kind, outcome] += 1
-                    is_sound = checked(f"seed {seed}: {what}: {outcome}", outcome != "failed")
-                answers += cluster.load.checked
+    seeds = range(options.first, options.first + options.runs)
+    seeds_by_parity = [[seed for seed in seeds if seed % 2 == parity] for parity in (0, 1)]
+    with ProcessPoolExecutor(len(FIRST_PORTS)) as pool:
+        results = list(pool.map(partial(run_seeds, options.kelson, logs), FIRST_PORTS, seeds_by_parity))
+    outcomes = sum((outcomes for outcomes, _ in results), Counter[tuple[str, str]]())
+    answers = sum((answers for _, answers in results), Counter[str]())
 
     print_table(outcomes)
     print("\nchecked " + ", ".join(f"{count} {name}" for name, count in sorted(answers.items())))

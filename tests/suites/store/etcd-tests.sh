@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # Runs etcd's own end-to-end tests on Kelson: tests/suites/store/etcd-tests.sh KELSON PEERS RESULTS [REGEX]
-# PEERS has etcdctl and etcdutl. Prints the tests that failed, and how many passed; ends with 1 if one failed. It takes
-# about 40 minutes on two cores.
+# PEERS has etcdctl and etcdutl. Prints the tests that failed, and how many passed; ends with 1 if one failed.
 set -euo pipefail
 
 kelson=$(realpath "$1") peers=$(realpath "$2") results=$(mkdir -p "$3" && realpath "$3") only=${4:-.}
@@ -33,13 +32,33 @@ ln -sfn "$kelson" "$results/bin/etcd"
 ln -sfn "$peers/etcdctl" "$peers/etcdutl" "$results/bin/"
 
 skip=$(IFS='|' && echo "${left_out[*]}")
+
+# run_test PROGRAM LOGS TEST. Members listen on fixed ports, so each test has its own network.
+run_test() {
+  "$isolate" "$1" -test.v -test.timeout 20m -test.run "^$3\$$subtests" -test.skip "$skip" --bin-dir "$results/bin" \
+    >"$2/$3.log" 2>&1 && return
+  # A program that crashes or times out prints no verdict.
+  grep -q '^--- FAIL' "$2/$3.log" || echo "--- FAIL: $3 (no verdict)" >>"$2/$3.log"
+  return 1
+}
+
+# run_tests PROGRAM LOGS. Most tests only wait, so three run for each core.
+run_tests() {
+  rm -rf "$2" && mkdir "$2"
+  "$1" -test.list "${only%%/*}" --bin-dir "$results/bin" | sed -n '/^Test/p' |
+    xargs -r -n 1 -P $((3 * $(nproc))) bash -c 'run_test "$@"' _ "$1" "$2"
+}
+
+subtests=${only#"${only%%/*}"}
+export isolate results skip subtests
+export -f run_test
 outcome=0
 for suite in common e2e; do
   [ -e "$results/$suite.test" ] ||
     (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -tags e2e -o "$results/$suite.test" "./$suite")
   log=$results/$suite.log
-  (cd "$results/module/$suite" && "$isolate" "$results/$suite.test" -test.v -test.timeout 60m -test.run "$only" \
-    -test.skip "$skip" --bin-dir "$results/bin" >"$log" 2>&1) || outcome=1
+  (cd "$results/module/$suite" && run_tests "$results/$suite.test" "$results/$suite-logs") || outcome=1
+  find "$results/$suite-logs" -type f -exec cat {} + >"$log"
   grep -E '^ *--- FAIL' "$log" || true
   passed=$(grep -c '^--- PASS' "$log" || true) failed=$(grep -c '^--- FAIL' "$log" || true)
   echo "$suite: $passed passed, $failed failed, log in $log"

@@ -59,7 +59,7 @@ pub async fn delete(request: &ApiRequest<'_>) -> Answer {
     kinds::wait_applied(request, deleted.revision).await;
     let code =
         if !deleted.gone && options.orphan_dependents == Some(false) { StatusCode::ACCEPTED } else { StatusCode::OK };
-    if deleted.gone && !target.resource().strategy.returns_deleted {
+    if deleted.gone && !target.served.resource.strategy.returns_deleted {
         return Ok(encode::success(request, code, &deleted.uid));
     }
     encode::stored(request, code, &deleted.bytes, deleted.revision)

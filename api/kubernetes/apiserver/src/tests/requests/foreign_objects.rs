@@ -92,12 +92,17 @@ async fn a_kind_that_a_release_has_only_in_beta_is_stored_in_beta() {
 }
 
 #[tokio::test]
-async fn only_the_beta_version_of_a_taint_rule_is_updated_without_a_resource_version() {
+async fn only_the_beta_version_of_a_taint_rule_is_updated_unconditionally_and_returned_when_deleted() {
     let cluster = Cluster::of_version(37, true).await;
     let rules = |version: &str| format!("/apis/resource.k8s.io/{version}/devicetaintrules");
     let rule = json!({"metadata": {"name": "a"}, "spec": {"taint": {"key": "worn", "effect": "NoSchedule"}}});
     cluster.post(&rules("v1"), rule.clone()).await.ok();
 
     cluster.put(&format!("{}/a", rules("v1beta2")), rule.clone()).await.ok();
-    cluster.put(&format!("{}/a", rules("v1")), rule).await.fails_with(422, "must be specified for an update");
+    cluster.put(&format!("{}/a", rules("v1")), rule.clone()).await.fails_with(422, "must be specified for an update");
+
+    for (version, kind) in [("v1beta2", "DeviceTaintRule"), ("v1", "Status")] {
+        assert_eq!(cluster.delete(&format!("{}/a", rules(version)), json!({})).await.ok()["kind"], kind);
+        cluster.post(&rules("v1"), rule.clone()).await.ok();
+    }
 }

@@ -12,6 +12,7 @@ use super::CoreResources;
 use super::credentials::Credentials;
 use super::event_leases::EventLeases;
 use super::stores::Stores;
+use crate::controlplane::leases::lease_name;
 use crate::outbound::{Outbound, ServiceResolver};
 use crate::registry::{Catalog, Served, Storage};
 use crate::{Config, Error};
@@ -50,7 +51,8 @@ impl ClusterState {
     /// # Errors
     /// If a configuration file has mistakes, or one of [`CoreResources`] is not served.
     pub async fn start(store: Arc<dyn Store>, config: Config) -> Result<ClusterState, Error> {
-        let registry = Arc::new(Registry::new(&format!("apiserver-{}", config.advertise)));
+        let identity = config.identity_host.as_deref().map(lease_name);
+        let registry = Arc::new(Registry::new(&identity.unwrap_or_else(|| format!("apiserver-{}", config.advertise))));
         let egress = config.egress_selector.as_ref().map(|file| EgressSelector::parse(&file.text)).transpose();
         let egress = egress.map_err(|why| Error::Configuration(format!("egress selector configuration: {why}")))?;
         let (stores, store) = Stores::open(store, &config, &registry).await?;

@@ -29,7 +29,7 @@ pub(super) async fn delete_unchanged(client: &Client, gvr: &Gvr, object: &Value)
 }
 
 /// The name of the Lease of a host: 128 bits of a hash, in base32.
-fn lease_name(host: &str) -> String {
+pub fn lease_name(host: &str) -> String {
     let mut hash = Sha256::new();
     for part in [host, COMPONENT] {
         hash.update(u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());

@@ -84,6 +84,15 @@ async fn the_metrics_count_the_first_load_and_have_the_hash_of_the_manifests_in_
 }
 
 #[tokio::test]
+async fn the_metrics_name_the_server_by_the_hash_that_kube_apiserver_has_on_that_host() {
+    let folder = tempfile::tempdir().unwrap();
+    let identity_host = Some("testAPIServerID".into());
+    let cluster = Cluster::with(Config { identity_host, ..config(PLUGIN, folder.path()) }).await;
+    let label = "apiserver_id_hash=\"sha256:3c607df3b2bf22c9";
+    poll::until(async || String::from_utf8_lossy(&cluster.get("/metrics").await.text).contains(label)).await;
+}
+
+#[tokio::test]
 async fn a_folder_that_stays_invalid_counts_as_a_failure_again() {
     let folder = tempfile::tempdir().unwrap();
     write(folder.path(), POLICY);

@@ -36,6 +36,7 @@ ln -sfn "$peers/etcdctl" "$peers/etcdutl" "$results/bin/"
 skip=$(IFS='|' && echo "${left_out[*]}")
 
 # run_test PROGRAM LOGS TEST. Members listen on fixed ports, so each test has its own network.
+# shellcheck disable=SC2317 # xargs calls it.
 run_test() {
   "$isolate" "$1" -test.v -test.timeout 20m -test.run "^$3\$$subtests" -test.skip "$skip" --bin-dir "$results/bin" \
     >"$2/$3.log" 2>&1 && return

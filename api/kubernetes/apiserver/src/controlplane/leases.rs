@@ -7,14 +7,13 @@ use kelson_generic::election::is_expired;
 use kelson_wire::kube::{ApiError, Client, Gvr, timestamp};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
+use crate::cluster::identity::{COMPONENT, lease_name};
 use crate::object::metadata_text;
 use crate::server::{ServerState, local};
 
 const NAMESPACE: &str = "kube-system";
 const LABEL: &str = "apiserver.kubernetes.io/identity";
-const COMPONENT: &str = "kube-apiserver";
 /// Time after which the Lease of a server that has ended is deleted, in seconds.
 const LEASE_SECONDS: u32 = 3600;
 
@@ -26,18 +25,6 @@ pub(super) async fn delete_unchanged(client: &Client, gvr: &Gvr, object: &Value)
     }
     let options = json!({"preconditions": {"resourceVersion": field("resourceVersion")}});
     client.delete(gvr, field("namespace"), field("name"), &options).await
-}
-
-/// The name of the Lease of a host: 128 bits of a hash, in base32.
-pub fn lease_name(host: &str) -> String {
-    let mut hash = Sha256::new();
-    for part in [host, COMPONENT] {
-        hash.update(u16::try_from(part.len()).unwrap_or(u16::MAX).to_be_bytes());
-        hash.update(part);
-    }
-    let bits = hash.finalize().iter().take(16).fold(0, |bits, byte| bits << 8 | u128::from(*byte));
-    let letter = |at: u32| char::from(b"abcdefghijklmnopqrstuvwxyz234567"[(bits << (5 * at) >> 123) as usize]);
-    format!("apiserver-{}", (0..26).map(letter).collect::<String>())
 }
 
 /// Renews the Lease, and deletes those of servers that have ended, for as long as the gateway lives.
@@ -68,15 +55,5 @@ pub async fn keep_identity(server: Weak<ServerState>) {
             tracing::warn!(%error, "the identity Leases of the API servers could not be written");
         }
         tokio::time::sleep(pause).await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_host_has_the_name_that_kube_apiserver_gives_it() {
-        assert_eq!(lease_name("kind-control-plane"), "apiserver-c7uylvfxlbqccnk6myfkwetzze");
     }
 }

@@ -88,6 +88,8 @@ const READS_MESSAGES: &[&str] = &[
     "protocols/src/remote/",
     "protocols/src/store.rs",
     "remote/ssh.rs",
+    // The log events of openraft, which have only text.
+    "member/src/log.rs",
     // A released type that has only text.
     "apiserver-plugins/src/webhook.rs",
     // Only the hint in a message depends on the text.

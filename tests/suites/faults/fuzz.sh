@@ -19,24 +19,28 @@ echo "compiling the fuzz targets (a first build takes some minutes)"
 # With --target the flags reach no build script and no procedural macro.
 RUSTFLAGS="--cfg fuzzing $coverage" cargo build --quiet --release --locked --manifest-path fuzz/Cargo.toml \
   --target "$host" --target-dir "$target_dir"
-failed=0
-for target in "$@"; do
+
+fuzz() {
+  local target=$1 log=$folder/$1.log seeds
   mkdir -p "$folder/$target"
-  log=$folder/$target.log
   # Targets for text begin with the samples that the tests read.
   seeds=fuzz/corpus/$target
   [ -d "$seeds" ] || seeds=api/azure/$target/testdata
   [ -d "$seeds" ] || seeds=api/azure/managed/testdata
-  printf '%-10s %s s ... ' "$target" "$seconds"
   if "$target_dir/$host/release/$target" -max_total_time="$seconds" -print_final_stats=1 -timeout=20 -rss_limit_mb=2048 \
     -max_len=65536 -len_control=1000 -artifact_prefix="$folder/$target-" "$folder/$target" "$seeds" >"$log" 2>&1; then
-    sed -n 's/^stat::number_of_executed_units: *//p' "$log" | sed 's/$/ inputs, nothing found/'
+    echo "$target: $(sed -n 's/^stat::number_of_executed_units: *//p' "$log") inputs, nothing found"
     tests/suites/report.py totals 1 0
   else
-    failed=1
     tests/suites/report.py totals 0 1
-    echo "FAILED, see $log:"
+    echo "$target: FAILED, see $log:"
     grep -E "panicked|ERROR|Test unit written" "$log" | tail -n 5
+    return 1
   fi
-done
-exit $failed
+}
+
+echo "running $# targets for $seconds s each, $(nproc) at a time"
+export -f fuzz
+export seconds folder host target_dir
+# shellcheck disable=SC2016
+printf '%s\n' "$@" | xargs -P "$(nproc)" -n 1 bash -c 'fuzz "$1"' fuzz

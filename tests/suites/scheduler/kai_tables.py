@@ -217,7 +217,8 @@ def main() -> None:
     parser.add_argument("--player", help="the compiled unit tests of kelson-scheduler; by default cargo builds them")
     parser.add_argument("--keep", type=absolute, help="a folder that gets the objects and the outcomes")
     options = parser.parse_args()
-    player = [options.player] if options.player else ["cargo", "test", "-q", "-p", "kelson-scheduler", "--lib", "--"]
+    # With the whole workspace, the crates have the features of `make test`, and are not compiled again.
+    player = [options.player] if options.player else ["cargo", "test", "-q", "--workspace", "--lib", "--"]
 
     every_table = read_tables(options.checkout / "pkg/scheduler/actions")
     tables = [table for table in every_table if re.search(options.only, table.name)]

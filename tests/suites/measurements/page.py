@@ -49,7 +49,8 @@ class Page:
         self.results = results
         by_time = sorted(results.values(), key=lambda result: result.began)
         # The page is about the program that ran last. Its first result has the earliest commit with those sources.
-        self.current = {result.suite: result for result in by_time if result.product == by_time[-1].product}
+        product = max(by_time, key=lambda result: (result.profile == "dist", result.began)).product
+        self.current = {result.suite: result for result in by_time if result.product == product}
         self.first = next(iter(self.current.values()))
 
     def build(self) -> str:

@@ -42,6 +42,13 @@ class PageTest(unittest.TestCase):
         self.assertNotIn("figure of bench-load", page)
         self.assertNotIn("load.svg", page)
 
+    def test_figures_outlive_later_tests_of_the_sources(self) -> None:
+        loom = replace(measured("loom", "new", began="2"), profile="dev", figures=[])
+        page = render(measured("overload", "old", began="1"), loom)
+        self.assertIn("at commit old", page)
+        self.assertIn("figure of overload", page)
+        self.assertIn("| `loom` | passed at new |", page)
+
     def test_a_failure_stands_beside_its_figures(self) -> None:
         page = render(replace(measured("overload", "new", began="1"), status=Status.FAILED, failed=2))
         self.assertIn("figure of overload |\n\nA check of `overload` has failed.", page)

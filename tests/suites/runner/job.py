@@ -49,7 +49,9 @@ class Request:
 
     @property
     def program_digest(self) -> str:
-        return cached_digest(Path(self.given["PROGRAM"]))
+        """Empty if a release has not built its program, because no selected entry needs it."""
+        program = Path(self.given["PROGRAM"])
+        return cached_digest(program) if program.exists() else ""
 
 
 class Job:

@@ -31,6 +31,11 @@ class Entry:
     assignments: dict[str, str]
 
     @property
+    def tests_build(self) -> bool:
+        """Whether it is given the program or the packages. Other entries compile the sources themselves."""
+        return self.suite.uses("KELSON") or self.suite.uses("NEW")
+
+    @property
     def digest(self) -> str:
         """Identifies the command before a machine's paths are inserted."""
         return hashlib.sha256(f"{self.suite.command} {self.assignments}".encode()).hexdigest()
@@ -99,7 +104,7 @@ class Release:
 
     def build_commands(self) -> list[str]:
         """The files are copied, because `make released` and other clones overwrite those in the target folder."""
-        if self.program.exists():
+        if self.program.exists() or not any(job.entry.tests_build for job in self.selected_jobs):
             return []
         target = shlex.quote(self.request.variables["CARGO_TARGET_DIR"])
         folder = shlex.quote(str(self.folder))
@@ -142,7 +147,7 @@ class ReleaseJob(Job):
         given = {name: value for name, value in request.given.items() if name != "ONLY"}
         super().__init__(suite, Request(variables, given | own | {"PROGRAM": str(release.program)}, request.minutes))
 
-        if suite.uses("KELSON") or suite.uses("NEW"):
+        if entry.tests_build:
             self.profile = release.profile
         self.lacks_packages = suite.uses("NEW") and release.is_prebuilt
         self.entry = entry
@@ -158,7 +163,7 @@ class ReleaseJob(Job):
         files = product
         if suite.tests_manual:
             files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
-        elif suite.is_target or not (suite.uses("KELSON") or suite.uses("NEW")):
+        elif suite.is_target or not self.entry.tests_build:
             files += content_digest(*MANUAL, *DRIVERS)
         return hashlib.sha256(f"{files} {self.entry.digest}".encode()).hexdigest()
 

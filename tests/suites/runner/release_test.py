@@ -72,6 +72,12 @@ class ReleaseTest(CheckoutTest):
             self.assertEqual(self.started(), repeated)
         self.assertEqual(self.trace(), "<dist>")
 
+    def test_entries_without_the_program_do_not_build_it(self) -> None:
+        self.define("program = {}", "good = {}")
+        self.assertIn("1 of 2 entries have passed", self.check("ONLY=good", succeeds=False))
+        self.assertEqual(self.trace(), "<good>")
+        self.assertEqual(self.started(), ["program"])
+
     def test_other_arguments_repeat_an_entry(self) -> None:
         self.define('good = { ARGS = "few" }')
         self.check()
@@ -127,7 +133,7 @@ class ReleaseTest(CheckoutTest):
         self.assertEqual(self.last("suite", "status"), ["go", "not run"])
 
     def test_mistakes_are_refused(self) -> None:
-        self.define("good = {}")
+        self.define("good = {}", "program = {}")
         self.assertIn("leave out ARGS", self.check("ARGS=--quick", succeeds=False))
         self.assertIn("no entry god", self.check("ONLY=god", succeeds=False))
         (self.checkout / "program.sh").unlink()

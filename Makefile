@@ -302,6 +302,7 @@ lint-files:
 	cargo fmt --all --check
 	$(SIM) fmt --check
 	cargo fmt --manifest-path fuzz/Cargo.toml --check
+	cargo update --manifest-path fuzz/Cargo.toml --quiet --workspace --locked
 
 lint-code:
 	$(SIM) clippy --locked --all-targets -- -D warnings

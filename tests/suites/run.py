@@ -126,11 +126,14 @@ def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
 
     release.build()
     ran = run_jobs(table, release.selected_jobs, may_resume="AGAIN" not in request.given, keeps_passes=True)
-    results: dict[Job, Result] = {job: ran.get(job) or job.last_result() for job in release.jobs}
-    has_passed = summarize(results, request)
+    results = {job: ran.get(job) or job.last_run() for job in release.jobs}
+    summarize(ran, request)
+    lacking = [job.suite.name for job, result in results.items() if not (result and job.accepts(result))]
+    if left_out := [name for name in lacking if name not in release.selected]:
+        print("ONLY leaves out these, which have not passed:", *left_out)
     print("`make measurements` writes them to the manual")
-    print(f"{sum(job.accepts(result) for job, result in results.items())} of {len(results)} entries have passed")
-    return has_passed
+    print(f"{len(results) - len(lacking)} of {len(results)} entries have passed")
+    return not lacking
 
 
 def main() -> bool:

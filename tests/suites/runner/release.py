@@ -209,7 +209,3 @@ class ReleaseJob(Job):
         if self.have_sources_changed(self.new_result()):
             return self.refuse("the sources have changed since the check began")
         return super().run(may_resume)
-
-    def last_result(self) -> Result:
-        """Returns the row of an entry that is not selected."""
-        return self.last_run() or replace(self.new_result(), status=Status.NOT_RUN, reason="ONLY leaves it out")

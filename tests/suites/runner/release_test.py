@@ -124,7 +124,7 @@ class ReleaseTest(CheckoutTest):
         self.define('versioned = { KUBERNETES = "1.34" }', "good = {}")
         output = self.check("ONLY=versioned", succeeds=False)
         self.assertIn(f"1.34 in {self.cache}/peers/1.34<>", output)
-        self.assertRegex(output, r"good +not run .*\n +ONLY leaves it out")
+        self.assertIn("ONLY leaves out these, which have not passed: good\n", output)
         self.assertEqual(self.started("ONLY=good"), ["good"])
 
     def test_nothing_counts_after_a_change_of_the_code(self) -> None:

@@ -58,6 +58,30 @@ fn etcd_gets_each_revision_and_lease_although_the_store_has_compacted_them() {
 }
 
 #[test]
+fn a_lease_that_is_granted_again_gets_its_new_time_in_etcd() {
+    let Some(mut etcd) = Members::etcd(1) else { return };
+    let ours = Members::returning(1, &etcd).started();
+    let store = ours.client(0);
+    let grant = |ttl| store.send("Lease/LeaseGrant", pb::LeaseGrantRequest { id: 7, ttl }).unwrap();
+    let attach = |key: &'static str| {
+        store.send("KV/Put", pb::PutRequest { key: key.into(), lease: 7, ..Default::default() }).unwrap();
+    };
+    grant(600);
+    attach("in the snapshot");
+    let snapshot = ours.prepare_back(0).unwrap();
+
+    attach("with the old time");
+    store.send("Lease/LeaseRevoke", pb::LeaseRevokeRequest { id: 7 }).unwrap();
+    grant(900);
+    attach("with the new time");
+    let Some(()) = etcd.restore(&snapshot) else { return };
+
+    let content = store.content();
+    ours.migrate(0, BACK).unwrap();
+    assert_eq!(etcd.client(0).content().without_hash(), content.without_hash());
+}
+
+#[test]
 fn three_members_go_back_under_writes_and_relay_without_a_quorum() {
     let Some(old) = Members::etcd(3).map(Members::started) else { return };
     let mut ours = Members::following(3, &old).started();

@@ -47,8 +47,9 @@ impl Leases {
         Leases(Mutex::new(restored.iter().map(|(&id, &ttl)| (id, Held { ttl, due })).collect()))
     }
 
-    pub fn contains(&self, id: i64) -> bool {
-        self.0.lock().contains_key(&id)
+    /// The granted seconds, if etcd has the lease.
+    pub fn ttl(&self, id: i64) -> Option<i64> {
+        self.0.lock().get(&id).map(|held| held.ttl)
     }
 
     /// The granted seconds by ID.
@@ -92,11 +93,11 @@ impl Leases {
         let revocations: Vec<_> = ended.map(|(id, _)| self.revoke_if_unused(etcd, id)).collect();
         stream::iter(revocations).buffer_unordered(CONCURRENT_LEASES).try_collect::<()>().await?;
 
-        wanted.retain(|id, _| !self.contains(*id));
+        wanted.retain(|id, _| self.ttl(*id).is_none());
         self.grant_all(etcd, wanted).await
     }
 
-    async fn revoke_if_unused(&self, etcd: &Source, id: i64) -> Result<()> {
+    pub async fn revoke_if_unused(&self, etcd: &Source, id: i64) -> Result<()> {
         if keys(etcd, id).await?.is_empty() {
             self.revoke(etcd, id).await?;
         }

@@ -183,6 +183,8 @@ impl Rounds<'_> {
         let reader = node.reader();
         self.check_users()?;
         let target = reader.revision();
+        // Each lease of a revision up to `target` has been granted by now.
+        let ttls = decision::leases(reader);
         self.recover(etcd).await?;
         while self.replay.revision() < target {
             if self.pending.is_empty() {
@@ -196,12 +198,12 @@ impl Rounds<'_> {
                 self.pending = batch.into();
             } else {
                 failpoint::check("migration-back/replay")?;
-                self.grant_leases(etcd).await?;
-                self.send_pending(etcd).await?;
+                let ready = self.grant_leases(etcd, &ttls, target).await?;
+                self.send_pending(etcd, ready).await?;
             }
         }
 
-        self.replay.leases.reconcile(etcd, decision::leases(reader)).await?;
+        self.replay.leases.reconcile(etcd, ttls).await?;
         let oldest = reader.compacted_revision();
         if oldest > self.oldest && oldest <= self.replay.revision() {
             let request = CompactionRequest { revision: oldest, physical: false };
@@ -213,20 +215,31 @@ impl Rounds<'_> {
         Ok(())
     }
 
-    async fn grant_leases(&self, etcd: &Source) -> Result<()> {
+    /// Returns how many pending revisions up to `target` have their leases in etcd; at least one.
+    ///
+    /// A client can revoke a lease and grant its ID again with another TTL. etcd's lease can be replaced only while it
+    /// has no keys, so a revision that uses it waits until all earlier ones are confirmed.
+    async fn grant_leases(&self, etcd: &Source, ttls: &BTreeMap<i64, i64>, target: i64) -> Result<usize> {
         let leases = &self.replay.leases;
-        let writes = self.pending.iter().flat_map(|transaction| &transaction.writes);
-        let ids: BTreeSet<i64> =
-            writes.map(|write| write.lease).filter(|id| *id != 0 && !leases.contains(*id)).collect();
-        let ttl = |id| self.node.reader().lease(id).map_or(UNKNOWN_TTL, |lease| lease.ttl);
-        let missing: BTreeMap<i64, i64> = ids.into_iter().map(|id| (id, ttl(id))).collect();
-        leases.grant_all(etcd, missing).await
+        let is_outdated = |id: i64| leases.ttl(id).zip(ttls.get(&id)).is_some_and(|(held, wanted)| held != *wanted);
+        let outdated: BTreeSet<i64> = leases_of(&self.pending[0]).filter(|id| is_outdated(*id)).collect();
+        for id in outdated {
+            leases.revoke_if_unused(etcd, id).await?;
+        }
+
+        let can_follow = |next: &&Transaction| next.revision <= target && !leases_of(next).any(is_outdated);
+        let ready = 1 + self.pending.iter().skip(1).take_while(can_follow).count();
+        let missing = self.pending.range(..ready).flat_map(leases_of).filter(|id| leases.ttl(*id).is_none());
+        let missing = missing.map(|id| (id, ttls.get(&id).copied().unwrap_or(UNKNOWN_TTL))).collect();
+        leases.grant_all(etcd, missing).await?;
+        Ok(ready)
     }
 
-    /// Sends one large revision, or a chain of small ones.
-    async fn send_pending(&mut self, etcd: &Source) -> Result<()> {
+    /// Sends one large revision, or a chain of at most `ready` small ones.
+    async fn send_pending(&mut self, etcd: &Source, ready: usize) -> Result<()> {
         let before = self.replay.revision();
         let mut txns = requests::chain(&self.pending);
+        txns.truncate(ready);
         if txns.is_empty() {
             match requests::large(etcd, &self.pending[0]).await? {
                 LargeRequest::Txn(txn) => txns.push_back(txn),
@@ -312,6 +325,10 @@ impl Rounds<'_> {
         }
         Ok(())
     }
+}
+
+fn leases_of(transaction: &Transaction) -> impl Iterator<Item = i64> {
+    transaction.writes.iter().map(|write| write.lease).filter(|id| *id != 0)
 }
 
 fn foreign_write(revision: i64) -> Error {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
 
-use crate::cluster::{KELSON, peer};
+use crate::cluster::{KELSON, peer, peer_file};
 use crate::group::{Group, Member};
 use crate::poll;
 use crate::program::Program;
@@ -132,10 +132,10 @@ fn three_members_are_one_store_through_kills_and_a_rolling_restart() {
 /// etcd's own Go client with all endpoints, under constant load: see `tests/peers/session/rolling.go`.
 #[test]
 fn a_go_client_works_on_through_a_rolling_restart() {
-    let Some(peers) = peer("KELSON_TEST_PEERS", "the Go client through a rolling restart") else { return };
+    let Some(program) = peer_file("session-go", "the Go client through a rolling restart") else { return };
     let mut group = Group::new(&["a", "b", "c"], None);
     group.start_all();
-    let mut command = Command::new(peers.join("session-go"));
+    let mut command = Command::new(program);
     command.args([&group.endpoints(0..3), "rolling"]);
     let (mut session, input) = Program::start_with_input("the Go session", &mut command);
     session.wait_for("ROLLING", PATIENCE);

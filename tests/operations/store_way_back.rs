@@ -1,5 +1,7 @@
 //! The way back to etcd, under writes.
 
+use kelson_wire::pb::etcdserverpb::LeaseGrantRequest;
+
 use super::driver::{Failpoints, Operation};
 use crate::cluster::START;
 use crate::poll;
@@ -25,6 +27,8 @@ impl WayBack<'_> {
     fn go_back(&mut self) -> Result<(), String> {
         self.etcd.abandon();
         let snapshot = self.ours.prepare_back(0)?;
+        let client = self.ours.client(1);
+        poll::until("a lease", START, || client.send("Lease/LeaseGrant", LeaseGrantRequest { id: 0, ttl: 600 }));
         self.etcd.restore(&snapshot).expect("KELSON_TEST_ETCDUTL");
         self.ours.migrate(0, &["back", "--max-pause=5s", "--timeout=10s"]).map(drop)
     }

@@ -1,5 +1,6 @@
 //! The way back to etcd while the members serve.
 
+use kelson_common::failpoint;
 use kelson_wire::pb::etcdserverpb as pb;
 use kelson_wire::pb::etcdserverpb::request_op::Request;
 
@@ -75,6 +76,29 @@ fn a_lease_that_is_granted_again_gets_its_new_time_in_etcd() {
     grant(900);
     attach("with the new time");
     let Some(()) = etcd.restore(&snapshot) else { return };
+
+    let content = store.content();
+    ours.migrate(0, BACK).unwrap();
+    assert_eq!(etcd.client(0).content().without_hash(), content.without_hash());
+}
+
+#[test]
+fn a_lease_is_revoked_in_etcd_although_the_response_to_its_grant_was_lost() {
+    let Some(mut etcd) = Members::etcd(1) else { return };
+    let mut ours = Members::returning(1, &etcd);
+    let failpoints = ours.group.path("failpoints");
+    let step = failpoints.join("migration-back/record-lease");
+    std::fs::create_dir_all(step.parent().unwrap()).unwrap();
+    std::fs::write(&step, "error").unwrap();
+    ours.command.splice(..0, ["env".into(), format!("{}={}", failpoint::VARIABLE, failpoints.display())]);
+    let ours = ours.started();
+    let store = ours.client(0);
+    let Some(()) = etcd.restore(&ours.prepare_back(0).unwrap()) else { return };
+
+    store.send("Lease/LeaseGrant", pb::LeaseGrantRequest { id: 7, ttl: 600 }).unwrap();
+    poll::until("the lost response", START, || failpoints.join(failpoint::FIRED).metadata());
+    store.send("Lease/LeaseRevoke", pb::LeaseRevokeRequest { id: 7 }).unwrap();
+    std::fs::remove_file(step).unwrap();
 
     let content = store.content();
     ours.migrate(0, BACK).unwrap();

@@ -2,11 +2,12 @@
 //!
 //! A lease is granted before its first key, and revoked only without keys. Neither takes a revision.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use kelson_common::failpoint;
 use kelson_wire::pb::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseRevokeRequest, LeaseRevokeResponse,
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
@@ -19,7 +20,11 @@ use crate::source::{CONCURRENT_LEASES, Source};
 /// Most leases in one pass of renewals. The next pass again begins with the most urgent ones.
 const MAX_RENEWALS: usize = 512;
 
-pub struct Leases(Mutex<BTreeMap<i64, Held>>);
+pub struct Leases {
+    held: Mutex<BTreeMap<i64, Held>>,
+    /// The IDs of grants without a successful response. etcd may have these leases.
+    unconfirmed: Mutex<BTreeSet<i64>>,
+}
 
 #[derive(Clone, Copy)]
 struct Held {
@@ -27,6 +32,8 @@ struct Held {
     ttl: i64,
     /// The time for the next renewal. Two thirds of the lease's time are left then.
     due: Instant,
+    /// A renewal that began earlier may be about a revoked lease with the same ID.
+    recorded: Instant,
 }
 
 fn third(ttl: i64) -> Duration {
@@ -44,17 +51,18 @@ impl Leases {
     /// The leases of the snapshot, with their granted seconds.
     pub fn new(restored: &BTreeMap<i64, i64>) -> Leases {
         let due = Instant::now();
-        Leases(Mutex::new(restored.iter().map(|(&id, &ttl)| (id, Held { ttl, due })).collect()))
+        let held = restored.iter().map(|(&id, &ttl)| (id, Held { ttl, due, recorded: due })).collect();
+        Leases { held: Mutex::new(held), unconfirmed: Mutex::default() }
     }
 
     /// The granted seconds, if etcd has the lease.
     pub fn ttl(&self, id: i64) -> Option<i64> {
-        self.0.lock().get(&id).map(|held| held.ttl)
+        self.held.lock().get(&id).map(|held| held.ttl)
     }
 
     /// The granted seconds by ID.
     pub fn ttls(&self) -> BTreeMap<i64, i64> {
-        self.0.lock().iter().map(|(&id, held)| (id, held.ttl)).collect()
+        self.held.lock().iter().map(|(&id, held)| (id, held.ttl)).collect()
     }
 
     pub async fn grant_all(&self, etcd: &Source, leases: BTreeMap<i64, i64>) -> Result<()> {
@@ -62,15 +70,29 @@ impl Leases {
         stream::iter(grants).buffer_unordered(CONCURRENT_LEASES).try_collect().await
     }
 
-    async fn grant(&self, etcd: &Source, id: i64, mut ttl: i64) -> Result<()> {
-        let mut due = Instant::now() + third(ttl);
-        let request = LeaseGrantRequest { id, ttl };
-        if let Err(error) = etcd.transfer.unary::<_, ()>("/etcdserverpb.Lease/LeaseGrant", request).await {
-            // The response to an earlier request may have been lost.
-            ttl = etcd.lease_ttls(vec![id]).await?.pop().and_then(|(_, ttl)| ttl).ok_or(error)?;
-            due = Instant::now();
+    async fn grant(&self, etcd: &Source, id: i64, ttl: i64) -> Result<()> {
+        let due = Instant::now() + third(ttl);
+        self.unconfirmed.lock().insert(id);
+        etcd.transfer.unary::<_, ()>("/etcdserverpb.Lease/LeaseGrant", LeaseGrantRequest { id, ttl }).await?;
+        self.record(id, ttl, due)
+    }
+
+    fn record(&self, id: i64, ttl: i64, due: Instant) -> Result<()> {
+        failpoint::check("migration-back/record-lease")?;
+        self.held.lock().insert(id, Held { ttl, due, recorded: Instant::now() });
+        self.unconfirmed.lock().remove(&id);
+        Ok(())
+    }
+
+    /// Asks etcd for the outcome of each grant that has failed or was cancelled.
+    pub async fn recover(&self, etcd: &Source) -> Result<()> {
+        let ids = self.unconfirmed.lock().iter().copied().collect();
+        for (id, ttl) in etcd.lease_ttls(ids).await? {
+            match ttl {
+                Some(ttl) => self.record(id, ttl, Instant::now())?,
+                None => _ = self.unconfirmed.lock().remove(&id),
+            }
         }
-        self.0.lock().insert(id, Held { ttl, due });
         Ok(())
     }
 
@@ -79,11 +101,11 @@ impl Leases {
         let request = LeaseRevokeRequest { id };
         let response = etcd.transfer.unary::<_, LeaseRevokeResponse>("/etcdserverpb.Lease/LeaseRevoke", request).await;
         // After a failure a renewal shows whether the lease is left.
-        if let Some(held) = self.0.lock().get_mut(&id) {
+        if let Some(held) = self.held.lock().get_mut(&id) {
             held.due = Instant::now();
         }
         let revision = response?.header.unwrap_or_default().revision;
-        self.0.lock().remove(&id);
+        self.held.lock().remove(&id);
         Ok(revision)
     }
 
@@ -108,7 +130,7 @@ impl Leases {
     pub async fn renew(&self, etcd: &Source) -> Result<bool> {
         let now = Instant::now();
         let mut due: Vec<_> = {
-            let leases = self.0.lock();
+            let leases = self.held.lock();
             let due = leases.iter().filter(|(_, held)| held.due <= now);
             due.map(|(&id, held)| (held.due + 2 * third(held.ttl), id)).collect()
         };
@@ -124,11 +146,12 @@ impl Leases {
         let request = LeaseKeepAliveRequest { id };
         let renewed: LeaseKeepAliveResponse =
             etcd.transfer.unary("/etcdserverpb.Lease/LeaseKeepAlive", request).await?;
-        let mut leases = self.0.lock();
+        let mut leases = self.held.lock();
+        let Some(held) = leases.get_mut(&id).filter(|held| held.recorded <= begun) else { return Ok(()) };
         if renewed.ttl <= 0 {
             // It is granted again when it is needed. If it had keys, the replay notices their revision.
             leases.remove(&id);
-        } else if let Some(held) = leases.get_mut(&id) {
+        } else {
             held.due = begun + third(held.ttl);
         }
         Ok(())

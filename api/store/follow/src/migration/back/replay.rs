@@ -186,6 +186,7 @@ impl Rounds<'_> {
         // Each lease of a revision up to `target` has been granted by now.
         let ttls = decision::leases(reader);
         self.recover(etcd).await?;
+        self.replay.leases.recover(etcd).await?;
         while self.replay.revision() < target {
             if self.pending.is_empty() {
                 let replayed = self.replay.revision();

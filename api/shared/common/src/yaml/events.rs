@@ -57,9 +57,14 @@ fn commas_behind_tags(yaml: &[u8]) -> Vec<usize> {
     if candidates.is_empty() {
         return candidates;
     }
+    // A colon before a space would end a plain scalar. A letter in its place is valid in scalars and in tags.
+    let mut probe = yaml.to_vec();
+    for comma in candidates.iter().filter(|comma| yaml[*comma - 1] == b':') {
+        probe[comma - 1] = b'a';
+    }
     let mut scanner = Scanner::new();
     scanner.set_encoding(Encoding::Utf8);
-    scanner.set_input(Cursor::new(insert_spaces(yaml, &candidates)));
+    scanner.set_input(Cursor::new(insert_spaces(&probe, &candidates)));
     // Each space moves the later ones by one byte.
     let mut spaces = (0..).zip(candidates).map(|(before, comma)| (before + comma as u64, comma)).peekable();
     let mut commas = Vec::new();
@@ -128,6 +133,11 @@ mod tests {
     #[test]
     fn commas_in_scalars_are_unchanged() {
         assert_eq!(scalars("a: Hi!, you\nb: \"x!y,z\"\nc: |\n  !,\n"), ["a", "Hi!, you", "b", "x!y,z", "c", "!,\n"]);
+    }
+
+    #[test]
+    fn a_colon_before_a_comma_stays_in_its_scalar_or_tag() {
+        assert_eq!(scalars("a: x!y:,z\nb: [!c:,d]"), ["a", "x!y:,z", "b", "", "d"]);
     }
 
     #[test]

@@ -43,6 +43,16 @@ fn strings_that_look_like_other_types_are_written_with_quotes() {
 }
 
 #[test]
+fn short_strings_of_indicators_are_read_as_they_were_written() {
+    let alphabet = ['!', ',', ':', '#', '-', '?', '\'', ' ', '\n'];
+    for number in 0..alphabet.len().pow(4) {
+        let text: String = (0..4).map(|at| alphabet[number / alphabet.len().pow(at) % alphabet.len()]).collect();
+        let value = json!({format!("a{text}"): [format!("a{text}"), text]});
+        assert_eq!(to_json(&from_json(&value).unwrap()).ok().map(|read| read.value), Some(value));
+    }
+}
+
+#[test]
 fn a_null_field_of_a_configuration_file_is_missing() {
     let read = |yaml: &str| decode::<Value>(yaml.as_bytes()).unwrap();
     assert_eq!(read("a:\nb: [{c: ~, d: off}]"), json!({"b": [{"d": false}]}));

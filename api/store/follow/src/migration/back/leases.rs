@@ -113,17 +113,19 @@ impl Leases {
     pub async fn reconcile(&self, etcd: &Source, mut wanted: BTreeMap<i64, i64>) -> Result<()> {
         let ended = self.ttls().into_iter().filter(|(id, ttl)| wanted.get(id) != Some(ttl));
         let revocations: Vec<_> = ended.map(|(id, _)| self.revoke_if_unused(etcd, id)).collect();
-        stream::iter(revocations).buffer_unordered(CONCURRENT_LEASES).try_collect::<()>().await?;
+        stream::iter(revocations).buffer_unordered(CONCURRENT_LEASES).map_ok(drop).try_collect::<()>().await?;
 
         wanted.retain(|id, _| self.ttl(*id).is_none());
         self.grant_all(etcd, wanted).await
     }
 
-    pub async fn revoke_if_unused(&self, etcd: &Source, id: i64) -> Result<()> {
-        if keys(etcd, id).await?.is_empty() {
+    /// Returns one of the keys of a lease that stays.
+    pub async fn revoke_if_unused(&self, etcd: &Source, id: i64) -> Result<Option<Bytes>> {
+        let key = keys(etcd, id).await?.pop();
+        if key.is_none() {
             self.revoke(etcd, id).await?;
         }
-        Ok(())
+        Ok(key)
     }
 
     /// Renews the most urgent leases. Returns whether others are due too.

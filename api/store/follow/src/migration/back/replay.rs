@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use kelson_common::failpoint;
@@ -219,17 +220,18 @@ impl Rounds<'_> {
     /// Returns how many pending revisions up to `target` have their leases in etcd; at least one.
     ///
     /// A client can revoke a lease and grant its ID again with another TTL. etcd's lease can be replaced only while it
-    /// has no keys, so a revision that uses it waits until all earlier ones are confirmed.
+    /// has no keys, so a revision that may find it without keys waits until all earlier ones are confirmed.
     async fn grant_leases(&self, etcd: &Source, ttls: &BTreeMap<i64, i64>, target: i64) -> Result<usize> {
         let leases = &self.replay.leases;
         let is_outdated = |id: i64| leases.ttl(id).zip(ttls.get(&id)).is_some_and(|(held, wanted)| held != *wanted);
         let outdated: BTreeSet<i64> = leases_of(&self.pending[0]).filter(|id| is_outdated(*id)).collect();
+        let mut attached = BTreeMap::new();
         for id in outdated {
-            leases.revoke_if_unused(etcd, id).await?;
+            attached.extend(leases.revoke_if_unused(etcd, id).await?.map(|key| (id, key)));
         }
 
-        let can_follow = |next: &&Transaction| next.revision <= target && !leases_of(next).any(is_outdated);
-        let ready = 1 + self.pending.iter().skip(1).take_while(can_follow).count();
+        let due = self.pending.iter().take_while(|next| next.revision <= target);
+        let ready = count_before_replacement(due, attached, is_outdated).max(1);
         let missing = self.pending.range(..ready).flat_map(leases_of).filter(|id| leases.ttl(*id).is_none());
         let missing = missing.map(|id| (id, ttls.get(&id).copied().unwrap_or(UNKNOWN_TTL))).collect();
         leases.grant_all(etcd, missing).await?;
@@ -328,10 +330,54 @@ impl Rounds<'_> {
     }
 }
 
+/// Counts the revisions before the first that uses an outdated lease which may have no keys by then. `attached` has
+/// one key for each lease that is known to have keys before the first revision.
+fn count_before_replacement<'a>(
+    revisions: impl Iterator<Item = &'a Transaction>,
+    mut attached: BTreeMap<i64, Bytes>,
+    is_outdated: impl Fn(i64) -> bool,
+) -> usize {
+    let mut count = 0;
+    for revision in revisions {
+        if leases_of(revision).any(|id| is_outdated(id) && !attached.contains_key(&id)) {
+            break;
+        }
+        for write in &revision.writes {
+            attached.retain(|id, key| *key != write.key || *id == write.lease);
+        }
+        count += 1;
+    }
+    count
+}
+
 fn leases_of(transaction: &Transaction) -> impl Iterator<Item = i64> {
     transaction.writes.iter().map(|write| write.lease).filter(|id| *id != 0)
 }
 
 fn foreign_write(revision: i64) -> Error {
     Error::Diverged(format!("etcd has its own revision {revision}: a client has written to it, or a lease has expired"))
+}
+
+#[cfg(test)]
+mod tests {
+    use kelson_wire::pb::mvccpb::KeyValue;
+
+    use super::*;
+
+    /// Each write is a key and its lease. The leases 1 and 2 are outdated, and the key `a` has the first.
+    fn count(writes: &[(&'static str, i64)]) -> usize {
+        let transaction = |(revision, &(key, lease)): (i64, &(&'static str, i64))| Transaction {
+            revision,
+            writes: vec![KeyValue { key: key.into(), lease, ..KeyValue::default() }],
+        };
+        let revisions: Vec<_> = (1..).zip(writes).map(transaction).collect();
+        count_before_replacement(revisions.iter(), BTreeMap::from([(1, "a".into())]), |id| id <= 2)
+    }
+
+    #[test]
+    fn a_revision_waits_only_if_its_outdated_lease_may_have_no_keys() {
+        assert_eq!(count(&[("b", 1), ("a", 1), ("b", 0), ("c", 1), ("d", 3)]), 5);
+        assert_eq!(count(&[("b", 1), ("a", 0), ("c", 3), ("d", 1)]), 3);
+        assert_eq!(count(&[("b", 1), ("c", 2)]), 1);
+    }
 }

@@ -25,7 +25,7 @@ const INPUTS: usize = 500;
 const MAX_REQUESTS: usize = 12;
 /// Messages with the code 500 that are no faults: those of Kubernetes for some malformed writes, and that of a gateway
 /// that cannot call kubelets.
-const EXPECTED: [&str; 14] = [
+const EXPECTED: [&str; 15] = [
     "cannot merge lists without merge key",
     "does not contain declared merge key",
     "expected a []interface {}",
@@ -36,6 +36,7 @@ const EXPECTED: [&str; 14] = [
     "no credentials for kubelets",
     "resourceVersion should not be set",
     "target.kind: Unsupported value",
+    "target.name: Invalid value",
     "target.name: Required value",
     "the spec replicas field",
     "The order in patch list",

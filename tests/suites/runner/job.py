@@ -99,9 +99,12 @@ class Job:
         # With only assignments, make would run its first target.
         if any(not re.match(r"\w+=", word) for word in goals.split()):
             steps.append(f"{MAKE} {goals}")
-        if peers := expand(self.suite.peers, self.variables):
-            steps.append(f'bash .ci/kubernetes "{self.variables["PEERS"]}" {peers}')
-        return steps + expand(self.suite.prepare, self.variables).splitlines()
+        return steps + self.peer_builds() + expand(self.suite.prepare, self.variables).splitlines()
+
+    def peer_builds(self) -> list[str]:
+        """Returns the command that builds programs of Kubernetes, if the suite has any."""
+        peers = expand(self.suite.peers, self.variables)
+        return [f'bash .ci/kubernetes "{self.variables["PEERS"]}" {peers}'] if peers else []
 
     def sources(self) -> Sources:
         return current_sources()

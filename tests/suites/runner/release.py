@@ -108,10 +108,16 @@ class Release:
             return []
         target = shlex.quote(self.request.variables["CARGO_TARGET_DIR"])
         folder = shlex.quote(str(self.folder))
+        # A peer that does not compile stops only its own entries, whose preparation tries again.
+        peers = dict.fromkeys(f"{step} || true" for job in self.selected_jobs for step in job.peer_builds())
+        go_builds = [f"{MAKE} package-node", *peers]
         return [
             # Packages of earlier versions would be taken for these.
             f"rm -rf {target}/package",
-            f"{MAKE} package package-node PROFILE={self.profile}",
+            # Link-time optimisation uses one core. Go's compiler takes the idle time.
+            f"nice -n 19 bash -ec {shlex.quote('; '.join(go_builds))} &",
+            f"{MAKE} package PROFILE={self.profile}",
+            "wait $!",
             f"cp -R {target}/package {folder}",
             f"cp {target}/{'debug' if self.profile == 'dev' else self.profile}/kelson {folder}/kelson.part",
         ]

@@ -24,6 +24,11 @@ command = '[ -d "$NEW" ]; {PASS}'
 minutes = 1
 command = '"$KELSON"; echo "speed: 7 per second" | tests/suites/report.py figures /dev/stdin'
 
+[driver.compared]
+minutes = 1
+peers = "kube-apiserver"
+command = '"$KELSON" "$PEERS"'
+
 [driver.versioned]
 minutes = 1
 command = 'echo "$KUBERNETES in $VERSION_PEERS<$ONLY>"; {PASS}'
@@ -62,6 +67,17 @@ class ReleaseTest(CheckoutTest):
         self.commit()
         self.assertEqual(self.started(), everything)
         self.assertEqual(self.trace(), "<dist><release><dist>")
+
+    def test_a_failed_node_package_stops_the_check_and_a_failed_peer_only_its_entry(self) -> None:
+        (self.checkout / ".ci").mkdir(exist_ok=True)
+        (self.checkout / ".ci/kubernetes").write_text("exit 1\n")
+        self.define("compared = {}", "program = {}")
+        self.assertRegex(self.check(succeeds=False), r"(?s)compared +not run.*program +passed")
+
+        with (self.checkout / "Makefile").open("a") as makefile:
+            makefile.write("package-node: missing\n")
+        self.commit()
+        self.assertIn("the build has failed", self.check(succeeds=False))
 
     def test_a_change_of_tests_repeats_only_the_entries_that_compile_them(self) -> None:
         self.define("program = {}", "inner = {}")

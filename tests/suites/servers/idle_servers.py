@@ -136,7 +136,7 @@ def main() -> None:
     options = parser.parse_args()
     require_root()
     if not is_isolated():
-        install_from_conda(options.results / "kubernetes", "kubernetes-server", "kube-scheduler")
+        install_from_conda(options.results / "kubernetes", "kubernetes-server==1.34.3", "kube-scheduler")
         restart_isolated()
     with contextlib.ExitStack() as stack:
         measure(options, stack)

@@ -99,14 +99,15 @@ def total_time(options: argparse.Namespace) -> list[bool]:
 
 
 def backlog(options: argparse.Namespace) -> list[bool]:
-    """Takes the fastest of three runs, less the time of a run with one job."""
+    """Takes the fastest run of each size, less that with one job.
+
+    The sizes alternate, because a change of the machine's speed can exceed the difference of the two small ones.
+    """
     results = []
     for profile in ("default", "queues"):
-        times = []
-        for jobs in (1, 300, 3000):
-            files = write_trace(options.results, jobs, 1, options.seed)
-            times.append(min(replay_all(options.kelson, files, profile)[1] for _ in range(options.runs)))
-        start, small, large = times
+        traces = [write_trace(options.results, jobs, 1, options.seed) for jobs in (1, 300, 3000)]
+        rounds = [[replay_all(options.kelson, files, profile)[1] for files in traces] for _ in range(options.runs)]
+        start, small, large = map(min, zip(*rounds, strict=True))
         ratio = (large - start) / (small - start)
         what = f"CPU time of a replay with 3,000 waiting jobs against 300, profile `{profile}`"
         value = f"{ratio:.1f} times ({small:.3f} s, {large:.3f} s)"
@@ -241,7 +242,7 @@ def main() -> None:
     parser.add_argument("--only", nargs="+", choices=BENCHMARKS, help="by default all whose input is there")
     parser.add_argument("--trace", type=absolute, help="the folder with the CSV files of Alibaba's trace")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--runs", type=int, default=3, help="of each replay whose CPU time counts")
+    parser.add_argument("--runs", type=int, default=5, help="of each replay whose CPU time counts")
     options = parser.parse_args()
     names = options.only or [name for name in BENCHMARKS if name != "packing" or options.trace]
     if "packing" in names and not options.trace:

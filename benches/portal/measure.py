@@ -148,14 +148,21 @@ class Viewer(threading.Thread):
         self.server, self.cookie, self.reads, self.is_over = server, cookie, 0, False
 
     def run(self) -> None:
-        stream = http.client.HTTPConnection(self.server)
-        stream.request("GET", "/live?t=core/v1/pods", headers={"Cookie": self.cookie})
-        events, page = stream.getresponse(), http.client.HTTPConnection(self.server)
+        events = self.get(http.client.HTTPConnection(self.server), "/live?t=core/v1/pods", {})
+        page = http.client.HTTPConnection(self.server)
         while not self.is_over and (line := events.readline()):
             if line.startswith(b"event: changed"):
-                page.request("GET", NAMES, headers={"Cookie": self.cookie, "X-Fragment": "1"})
-                page.getresponse().read()
+                self.get(page, NAMES, {"X-Fragment": "1"}).read()
                 self.reads += 1
+
+    def get(
+        self, connection: http.client.HTTPConnection, path: str, headers: dict[str, str]
+    ) -> http.client.HTTPResponse:
+        connection.request("GET", path, headers=headers | {"Cookie": self.cookie})
+        response = connection.getresponse()
+        if response.status != 200:
+            raise RuntimeError(f"GET {path}: {response.status} {response.reason}")
+        return response
 
 
 def cpu(process: int) -> float:
@@ -263,9 +270,14 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         times = []
         # The first visit reads the list; the others find it in the portal.
         for _ in range(6):
+            opened = time.monotonic()
             browser.open(f"http://{address}{NAMES}")
             browser.wait("window.firstRow > 0")
             times.append(browser.eval("window.firstRow"))
+            if len(times) == 1:
+                # Once pods change, the short history would end a list that is still being read.
+                browser.wait("!document.querySelector('main').innerText.includes('still reading')")
+                print(f"all rows: {time.monotonic() - opened:.1f} s at the first visit")
         print(f"first rows: {times[0]:.0f} ms at the first visit, then {sorted(times[1:])[2]:.0f} ms (median of 5)")
         print(f"scrolling: {browser.eval(FRAMES):.0f} frames per second")
 
@@ -275,6 +287,8 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         for viewer in viewers:
             viewer.start()
         many, changes = load(store, pods, options.rate, server.pid)
+        if not all(viewer.is_alive() and viewer.reads for viewer in viewers):
+            raise SystemExit("a viewer has lost its event stream, or has received no change")
         reads = sum(viewer.reads for viewer in viewers) / len(viewers) / (WARM_UP + WINDOW)
         print(f"with {len(viewers)} more viewers: {many:.0f} %, scaled from {changes:.0f} changes/s")
         print(

@@ -3,7 +3,7 @@
 
     measure.py KELSON [--pods 100000] [--nodes 1000] [--viewers 20] [--rate 10000]
 
-It starts `kelson dev --ephemeral` and creates the pods with Deployments. In a headless Chromium it measures the first
+It starts `kelson dev` and creates the pods with Deployments. In a headless Chromium it measures the first
 rows of the list, scrolling, and memory. While the labels of pods change at a fixed rate, it compares the CPU time of
 the server without a viewer, with one, and with many. A viewer holds an event stream and reads the page again at each
 event, as the portal's script does.
@@ -229,7 +229,6 @@ def load(store: str, pods: list[tuple[bytes, bytes]], rate: int, server: int) ->
 
 def measure(options: argparse.Namespace, folder: str) -> None:
     flags = [
-        "--ephemeral",
         "--client-listen",
         "127.0.0.1:0",
         "--api-listen",
@@ -237,8 +236,8 @@ def measure(options: argparse.Namespace, folder: str) -> None:
         "--portal-listen",
         "127.0.0.1:0",
     ]
-    # The history of the changes would fill the store.
-    flags += ["--etcd-compaction-interval", "5s"]
+    # The history of the changes can exceed the quota of a store in memory.
+    flags += ["--data-dir", f"{folder}/data"]
     kubeconfig = f"{folder}/config"
     command = [options.kelson, "dev", "--nodes", str(options.nodes), "--kubeconfig", kubeconfig, *flags]
     server = subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={**os.environ, "KELSON_LOG": "off"})
@@ -275,7 +274,6 @@ def measure(options: argparse.Namespace, folder: str) -> None:
             browser.wait("window.firstRow > 0")
             times.append(browser.eval("window.firstRow"))
             if len(times) == 1:
-                # Once pods change, the short history would end a list that is still being read.
                 browser.wait("!document.querySelector('main').innerText.includes('still reading')")
                 print(f"all rows: {time.monotonic() - opened:.1f} s at the first visit")
         print(f"first rows: {times[0]:.0f} ms at the first visit, then {sorted(times[1:])[2]:.0f} ms (median of 5)")

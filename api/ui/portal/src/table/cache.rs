@@ -149,7 +149,8 @@ async fn follow(path: String, state: Arc<State>, user: Arc<Mutex<Api>>) {
         }
         .await;
         if let Err(error) = outcome {
-            if error.code() == 410 {
+            // An expired watch is routine. A list that is slower than the compactions can expire each time.
+            if error.code() == 410 && !version.is_empty() {
                 version.clear();
                 continue;
             }
@@ -308,6 +309,34 @@ mod tests {
                 format!("{}\n", json!({"type": "ADDED", "object": table}))
             };
             Ok(http::Response::new(full(event("2", json!([{"name": "Name"}])) + &event("3", json!(null)))))
+        }
+    }
+
+    /// Like `Pages`, but the first two requests with this parameter have expired.
+    struct Expiring(&'static str, AtomicUsize, Pages);
+
+    #[async_trait::async_trait]
+    impl Transport for Expiring {
+        async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+            let Expiring(parameter, count, pages) = self;
+            if request.uri().to_string().contains(parameter) && count.fetch_add(1, Ordering::Relaxed) < 2 {
+                return Ok(http::Response::builder().status(410).body(full(r#"{"code":410}"#.to_string()))?);
+            }
+            pages.call(request).await
+        }
+    }
+
+    #[tokio::test]
+    async fn an_expired_list_is_shown_until_one_succeeds_and_an_expired_watch_is_not() {
+        for (parameter, expected) in [("continue=", Some(410)), ("watch=", None)] {
+            let server = Arc::new(Expiring(parameter, AtomicUsize::new(0), Pages::default()));
+            let table = Table::open(Api(server), "/api/v1/pods".into(), 0);
+            table.ready(true).await;
+            assert_eq!(table.read().error.as_ref().map(|error| error.code), expected);
+
+            let mut changes = table.changes();
+            let recovered = changes.wait_for(|()| table.read().gap("Pods").is_none());
+            assert!(tokio::time::timeout(PATIENCE, recovered).await.is_ok());
         }
     }
 

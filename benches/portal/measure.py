@@ -152,7 +152,9 @@ class Viewer(threading.Thread):
         page = http.client.HTTPConnection(self.server)
         while not self.is_over and (line := events.readline()):
             if line.startswith(b"event: changed"):
-                self.get(page, NAMES, {"X-Fragment": "1"}).read()
+                # A failed list is an event too.
+                if b"could not be read" in self.get(page, NAMES, {"X-Fragment": "1"}).read():
+                    raise RuntimeError("the portal cannot read the pods")
                 self.reads += 1
 
     def get(
@@ -286,7 +288,7 @@ def measure(options: argparse.Namespace, folder: str) -> None:
             viewer.start()
         many, changes = load(store, pods, options.rate, server.pid)
         if not all(viewer.is_alive() and viewer.reads for viewer in viewers):
-            raise SystemExit("a viewer has lost its event stream, or has received no change")
+            raise SystemExit("a viewer has failed, or has received no change")
         reads = sum(viewer.reads for viewer in viewers) / len(viewers) / (WARM_UP + WINDOW)
         print(f"with {len(viewers)} more viewers: {many:.0f} %, scaled from {changes:.0f} changes/s")
         print(

@@ -103,11 +103,11 @@ impl Server {
         Ok(Server { child, pid, ready_seconds, client: Client::new(Arc::new(https), "kelson-bench") })
     }
 
-    async fn stop(mut self) -> Result<()> {
+    async fn stop(mut self, limit: Duration) -> Result<()> {
         let pid = i32::try_from(self.pid)?;
         // SAFETY: kill(2) has no memory effects, and the child has not been waited for.
         unsafe { libc::kill(pid, libc::SIGTERM) };
-        tokio::time::timeout(Duration::from_secs(60), self.child.wait()).await.context("kelson dev does not end")??;
+        tokio::time::timeout(limit, self.child.wait()).await.context("kelson dev does not end")??;
         Ok(())
     }
 }
@@ -161,7 +161,7 @@ pub async fn run(options: &ClusterBench, node_prefix: &str) -> Result<Report> {
         loaded_rss_bytes: loaded.rss_bytes,
         list_cpu_seconds,
     };
-    server.stop().await?;
+    server.stop(deadline(options.nodes.max(options.pods))).await?;
     Ok(report)
 }
 

@@ -25,7 +25,7 @@ const INPUTS: usize = 500;
 const MAX_REQUESTS: usize = 12;
 /// Messages with the code 500 that are no faults: those of Kubernetes for some malformed writes, and that of a gateway
 /// that cannot call kubelets.
-const EXPECTED: [&str; 15] = [
+const EXPECTED: [&str; 12] = [
     "cannot merge lists without merge key",
     "does not contain declared merge key",
     "expected a []interface {}",
@@ -35,12 +35,18 @@ const EXPECTED: [&str; 15] = [
     "merging lists cannot yet be specified",
     "no credentials for kubelets",
     "resourceVersion should not be set",
-    "target.kind: Unsupported value",
-    "target.name: Invalid value",
-    "target.name: Required value",
     "the spec replicas field",
     "The order in patch list",
     "unknown patch type",
+];
+/// Kubernetes returns the field errors of a Binding with the code 500.
+const EXPECTED_FOR_BINDINGS: [&str; 6] = [
+    "metadata.annotations: Invalid value",
+    "metadata.annotations: Too long",
+    "metadata.labels: Invalid value",
+    "target.kind: Unsupported value",
+    "target.name: Invalid value",
+    "target.name: Required value",
 ];
 
 thread_local! {
@@ -108,6 +114,7 @@ impl Cluster {
         let body = String::from_utf8_lossy(request.body());
         self.sent.push(format!("{} {} {:?} {body:.3000}", request.method(), request.uri(), request.headers()));
         let is_watch = request.uri().query().is_some_and(|query| query.contains("watch=true"));
+        let is_binding = request.uri().path().contains("/binding");
         let user = User::new("admin", &["system:masters", "system:authenticated"]);
         let response = match in_process {
             true => self.gateway.transport(user).call(request).await.expect("a response"),
@@ -118,7 +125,8 @@ impl Cluster {
             true => Bytes::new(),
             false => response.into_body().collect().await.expect("a whole body").to_bytes(),
         };
-        let is_expected = || EXPECTED.iter().any(|message| String::from_utf8_lossy(&body).contains(message));
+        let has_any = |messages: &[&str]| messages.iter().any(|text| String::from_utf8_lossy(&body).contains(text));
+        let is_expected = || has_any(&EXPECTED) || is_binding && has_any(&EXPECTED_FOR_BINDINGS);
         self.expect(code != StatusCode::INTERNAL_SERVER_ERROR || is_expected(), &body);
         (code, body)
     }

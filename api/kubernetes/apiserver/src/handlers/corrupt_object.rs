@@ -32,25 +32,25 @@ pub(super) async fn failed_get(request: &ApiRequest<'_>, error: StoreError) -> S
         && Entry::new(request.resource(), &object).is_none()
     {
         let why = format!("data from the storage is not transformable revision=0: {why}");
-        return StatusError::internal(storage_error(&object.key, &why));
+        return StatusError::internal(storage_error(&stored_key(request, &object.key), &why));
     }
     error.into()
 }
 
 /// The error for a get of a value that is no object.
-pub(super) fn undecodable(object: &Object) -> StatusError {
+pub(super) fn undecodable(request: &ApiRequest<'_>, object: &Object) -> StatusError {
+    let key = stored_key(request, &object.key);
     if !is_enabled() {
-        return StatusError::undecodable(&object.key);
+        return StatusError::undecodable(&key);
     }
     let why = format!("object not decodable revision={}: {REMEDY}", object.mod_revision);
-    StatusError::internal(storage_error(&object.key, &why))
+    StatusError::internal(storage_error(&key, &why))
 }
 
 /// # Errors
 /// 500 if a list has any such `keys`. The cache does not keep the reason for each, which a get reports.
 pub(super) fn check_list<'a>(request: &ApiRequest<'_>, keys: impl Iterator<Item = &'a Bytes>) -> ApiResult<()> {
-    let config = &request.cluster.config;
-    let keys: Vec<_> = keys.take(MAX_CAUSES).map(|key| Prefix::new(&config.store_prefix).stored(key.clone())).collect();
+    let keys: Vec<_> = keys.take(MAX_CAUSES).map(|key| stored_key(request, key)).collect();
     let Some((first, others)) = keys.split_first() else { return Ok(()) };
     if !is_enabled() {
         let key = String::from_utf8_lossy(first);
@@ -60,7 +60,7 @@ pub(super) fn check_list<'a>(request: &ApiRequest<'_>, keys: impl Iterator<Item 
     let resource = request.resource();
     let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
     let mut message = format!("failed to read one or more {} from the storage", resource.qualified());
-    if config.features.emulated_minor() >= 37 {
+    if request.cluster.config.features.emulated_minor() >= 37 {
         message = format!("{message}: {}{more}", storage_error(first, REMEDY));
     }
     let mut error = StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "StorageReadError", message);
@@ -71,6 +71,11 @@ pub(super) fn check_list<'a>(request: &ApiRequest<'_>, keys: impl Iterator<Item 
         error = error.with_cause("FieldValueTooMany", "too many errors, the list is truncated", "");
     }
     Err(error.about(&resource.group, &resource.plural, "list"))
+}
+
+/// The key as etcdctl needs it. With `--etcd-prefix`, a key in `/registry` may be that of another cluster.
+fn stored_key(request: &ApiRequest<'_>, key: &Bytes) -> Bytes {
+    Prefix::new(&request.cluster.config.store_prefix).stored(key.clone())
 }
 
 fn is_enabled() -> bool {

@@ -27,6 +27,6 @@ pub async fn get(request: &ApiRequest<'_>) -> Answer {
         Ok(got) => got.object.ok_or_else(missing)?,
         Err(error) => return Err(corrupt_object::failed_get(request, error).await),
     };
-    let entry = Entry::new(target.resource(), &object).ok_or_else(|| corrupt_object::undecodable(&object))?;
+    let entry = Entry::new(target.resource(), &object).ok_or_else(|| corrupt_object::undecodable(request, &object))?;
     encode::entry(request, StatusCode::OK, &entry)
 }

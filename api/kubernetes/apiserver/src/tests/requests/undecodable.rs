@@ -58,11 +58,12 @@ async fn from_1_37_the_error_of_a_list_names_up_to_100_corrupt_objects() {
 }
 
 #[tokio::test]
-async fn the_error_of_a_list_names_the_key_with_the_prefix_of_the_store() {
+async fn the_errors_of_a_list_and_a_get_name_the_key_with_the_prefix_of_the_store() {
     let cluster = Cluster::with(Config { store_prefix: "/own".into(), ..Config::without_controllers() }).await;
     let key = "/own/secrets/default/b";
     plant(&cluster.store, key, "{").await;
     assert_eq!(cluster.get(SECRETS).await.body["details"]["causes"][0]["field"], key);
+    cluster.get(&format!("{SECRETS}/b")).await.fails_with(500, key);
 }
 
 #[tokio::test]

@@ -15,6 +15,10 @@ import (
 // Steps of a sequence.
 const sequenceLength = 12
 
+// Runs of a sequence with an ambiguous $time. A new second between two steps causes one by chance, and a replay would
+// not have it. A grace period causes one in each run, also in a replay.
+const recordingAttempts = 3
+
 // recording is a sequence with the outcomes on the reference server. The steps never depend on Kelson, and outcomes
 // have placeholders for all that a server chooses, so one recording serves every build.
 type recording struct {
@@ -26,15 +30,24 @@ type recording struct {
 
 // record generates the sequence of a seed while the reference server runs it.
 func record(material *catalog, seed uint64) recording {
+	for attempt := 1; ; attempt++ {
+		if r, isAmbiguous := recordOnce(material, seed); !isAmbiguous || attempt == recordingAttempts {
+			return r
+		}
+	}
+}
+
+func recordOnce(material *catalog, seed uint64) (r recording, isAmbiguous bool) {
 	g := newGenerator(material, seed)
 	reference := newSession(material.reference, g.home)
 	defer reference.close()
-	r := recording{Seed: seed, Home: g.home}
+	r = recording{Seed: seed, Home: g.home}
 	for range sequenceLength {
 		next := g.next(reference)
+		isAmbiguous = isAmbiguous || reference.isAmbiguous(next)
 		r.Steps, r.Outcomes = append(r.Steps, next), append(r.Outcomes, reference.run(next))
 	}
-	return r
+	return r, isAmbiguous
 }
 
 // recordSteps runs given steps on the reference server.

@@ -3,7 +3,6 @@ package main
 import (
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // Signatures of differences that the value of a time does not cause.
@@ -51,7 +50,7 @@ func (c *comparison) replay(s *server, r recording) (found []finding) {
 	defer kelson.close()
 	var expected, actual observation
 	for i, next := range r.Steps {
-		before, isAmbiguous := expected, strings.Contains(next.String(), "$time") && hasSeveralTimes(kelson)
+		before, isAmbiguous := expected, kelson.isAmbiguous(next)
 		expected, actual = expected.after(r.Outcomes[i]), actual.after(kelson.run(next))
 		if c.counts.Requests++; expected.succeeded() {
 			c.counts.Accepted++
@@ -70,13 +69,6 @@ func (c *comparison) replay(s *server, r recording) (found []finding) {
 		}
 	}
 	return found
-}
-
-// hasSeveralTimes reports whether the object has different times from the server's clock. $time stands for only one.
-func hasSeveralTimes(s *session) bool {
-	return slices.ContainsFunc(timePattern.FindAllString(s.current.text, -1), func(value string) bool {
-		return value != s.actual["$time"] && s.withPlaceholders(value, false) == "$time"
-	})
 }
 
 // observation is a decoded outcome, with the object that the server holds after it.

@@ -126,6 +126,16 @@ func (s *session) exists() bool {
 	return s.storedText != nil
 }
 
+// isAmbiguous reports whether a step sends $time while the object has different times from the server's clock.
+// The placeholder stands for only one of them.
+func (s *session) isAmbiguous(next step) bool {
+	isOther := func(value string) bool {
+		return value != s.actual["$time"] && s.withPlaceholders(value, false) == "$time"
+	}
+	return strings.Contains(next.String(), "$time") &&
+		slices.ContainsFunc(timePattern.FindAllString(s.current.text, -1), isOther)
+}
+
 func (s *session) run(next step) outcome {
 	s.requested += next.String()
 	body, contentType := next.Body, patchTypes[next.Verb]

@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes};
+use crate::cluster::key_prefix::Prefix;
 use crate::registry::Resource;
 use crate::validate::read::{list, text};
 use crate::validate::{Errors, FieldError};
@@ -291,12 +292,12 @@ impl StatusError {
         StatusError::new(StatusCode::INTERNAL_SERVER_ERROR, "", message)
     }
 
-    /// 500 for a stored value that is no object.
-    pub fn undecodable(key: &[u8]) -> StatusError {
+    /// 500 for a stored value that is no object. With `--etcd-prefix`, the key in `/registry` may be another cluster's.
+    pub fn undecodable(prefix: &Prefix, key: &[u8]) -> StatusError {
         StatusError::internal(format!(
             "the stored value of key {:?} cannot be decoded: it is damaged or encrypted; restore it, or delete it \
              with etcdctl",
-            String::from_utf8_lossy(key)
+            String::from_utf8_lossy(&prefix.stored(key.to_vec().into()))
         ))
     }
 

@@ -49,6 +49,7 @@ use ring::Ring;
 pub use signature::{RequiredTerms, Signature};
 pub use watcher::{PullResult, Start, Watcher};
 
+use crate::cluster::key_prefix::Prefix;
 use crate::registry::Resource;
 use crate::server::recovery;
 use crate::status::{ApiResult, StatusError};
@@ -122,6 +123,8 @@ pub struct Cache {
     /// In the version in which objects are stored.
     resource: Arc<Resource>,
     prefix: Bytes,
+    /// Errors name keys with this prefix.
+    store_prefix: Prefix,
     state: RwLock<State>,
     dictionaries: Mutex<Dictionaries>,
     /// Copy of `State::revision` to wait on; 0 until the first list is complete.
@@ -168,9 +171,10 @@ enum NewValue {
 
 impl Cache {
     /// An empty cache. [`run`] fills it.
-    pub fn new(resource: Arc<Resource>) -> Cache {
+    pub fn new(resource: Arc<Resource>, store_prefix: Prefix) -> Cache {
         Cache {
             prefix: resource.prefix("").into(),
+            store_prefix,
             resource,
             state: RwLock::default(),
             dictionaries: Mutex::default(),
@@ -213,6 +217,11 @@ impl Cache {
         self.undecodable.load(Ordering::Acquire)
     }
 
+    /// The error for a key whose value cannot be decoded.
+    pub fn decode_error(&self, key: &[u8]) -> StatusError {
+        StatusError::undecodable(&self.store_prefix, key)
+    }
+
     /// Checks that the cache has a state, the present or an older one, of each object of a namespace (empty: of all).
     ///
     /// # Errors
@@ -224,7 +233,7 @@ impl Cache {
         let prefix = self.resource.prefix(namespace);
         let state = self.state.read();
         let mut keys = state.undecodable_from(prefix.as_bytes(), prefix.as_bytes());
-        keys.find(|key| !state.objects.contains_key(key)).map_or(Ok(()), |key| Err(StatusError::undecodable(key)))
+        keys.find(|key| !state.objects.contains_key(key)).map_or(Ok(()), |key| Err(self.decode_error(key)))
     }
 
     /// Whether the store has a value under the key, decodable or not.
@@ -238,7 +247,7 @@ impl Cache {
     /// # Errors
     /// 500 if its value cannot be decoded.
     pub fn check_decodable(&self, key: &[u8]) -> ApiResult<()> {
-        if self.state.read().undecodable.contains(key) { Err(StatusError::undecodable(key)) } else { Ok(()) }
+        if self.state.read().undecodable.contains(key) { Err(self.decode_error(key)) } else { Ok(()) }
     }
 
     /// A number that grows with each change of an object, for values that are computed from the objects. Takes no lock.
@@ -431,7 +440,7 @@ impl Cache {
     fn decode(&self, object: &Object, kind: EventKind) -> Option<Entry> {
         let entry = panics::catch(recovery::COMPONENT, || Entry::with_kind(&self.resource, object, kind));
         entry.ok().flatten().or_else(|| {
-            tracing::error!(error = StatusError::undecodable(&object.key).message(), "lists with this object fail");
+            tracing::error!(error = self.decode_error(&object.key).message(), "lists with this object fail");
             None
         })
     }

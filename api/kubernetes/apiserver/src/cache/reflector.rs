@@ -128,6 +128,7 @@ mod tests {
     use kelson_wire::model::ModelStore;
 
     use super::*;
+    use crate::cluster::key_prefix::Prefix;
     use crate::registry::find;
 
     #[tokio::test]
@@ -138,7 +139,7 @@ mod tests {
             store.put(key.into(), r#"{"metadata":{}}"#.into(), 0, 0).await.unwrap();
         }
         for page_bytes in [0, PAGE_BYTES] {
-            let cache = Cache::new(find("", "configmaps"));
+            let cache = Cache::new(find("", "configmaps"), Prefix::default());
             fill(&cache, &store, page_bytes).await.unwrap();
             assert_eq!(cache.len(), 2 * MIN_PAGE + 1);
         }

@@ -19,7 +19,7 @@ fn put(name: &str, namespace: &str, node: &str, revision: i64, created: i64) -> 
 }
 
 fn cache() -> Arc<Cache> {
-    let cache = Arc::new(Cache::new(find("", "pods")));
+    let cache = Arc::new(Cache::new(find("", "pods"), Prefix::default()));
     cache.reset(1, Vec::new(), BTreeSet::new());
     cache
 }
@@ -350,7 +350,7 @@ async fn a_feed_lists_and_then_follows() {
     let value = |name: &str| Bytes::from(format!(r#"{{"metadata":{{"name":"{name}"}}}}"#));
     store.put(key("x"), value("x"), 0, 0).await.unwrap();
     store.put(key("bad"), "no JSON".into(), 0, 0).await.unwrap();
-    let cache = Arc::new(Cache::new(find("", "pods")));
+    let cache = Arc::new(Cache::new(find("", "pods"), Prefix::default()));
     let feed = tokio::spawn(run(cache.clone(), Arc::new(store.clone())));
     cache.wait_ready().await;
     assert_eq!(cache.len(), 1);

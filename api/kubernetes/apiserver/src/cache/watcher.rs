@@ -98,7 +98,7 @@ impl Cache {
             _ => state.undecodable_from(prefix, prefix).next(),
         };
         if let Some(key) = undecodable {
-            return Err(StatusError::undecodable(key));
+            return Err(self.decode_error(key));
         }
         let mut snapshot = Snapshot { revision: state.revision, ..Snapshot::default() };
         let mut backlog = VecDeque::new();

@@ -21,6 +21,12 @@ pub(super) fn with_prefix(store: Arc<dyn Store>, prefix: Prefix) -> Arc<dyn Stor
 #[derive(Clone)]
 pub(crate) struct Prefix(Bytes);
 
+impl Default for Prefix {
+    fn default() -> Prefix {
+        Prefix(OWN.into())
+    }
+}
+
 impl Prefix {
     pub fn new(prefix: &str) -> Prefix {
         Prefix(clean(&format!("/{prefix}/")).into())

@@ -56,7 +56,7 @@ impl ClusterState {
         let egress = config.egress_selector.as_ref().map(|file| EgressSelector::parse(&file.text)).transpose();
         let egress = egress.map_err(|why| Error::Configuration(format!("egress selector configuration: {why}")))?;
         let (stores, store) = Stores::open(store, &config, &registry).await?;
-        let builtin = config.resources(|resource| Storage::start(resource.clone(), store.clone()));
+        let builtin = config.resources(|resource| Storage::start(resource.clone(), store.clone(), &stores.prefix));
         let catalog = Catalog::new(builtin.iter().cloned());
         let core = CoreResources::of(&catalog);
         let core =

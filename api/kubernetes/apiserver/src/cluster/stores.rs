@@ -27,7 +27,7 @@ pub(crate) struct Stores {
     /// Each with the directory of its resource.
     pub overrides: Vec<(String, Backend)>,
     pub encryption: Option<Arc<EncryptedStore>>,
-    prefix: Prefix,
+    pub prefix: Prefix,
 }
 
 impl Stores {

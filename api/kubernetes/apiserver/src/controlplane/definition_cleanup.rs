@@ -17,7 +17,7 @@ use crate::object::{has_finalizers, list_at, metadata_mut, metadata_text};
 use crate::registry::Storage;
 use crate::request::DeleteOptions;
 use crate::server::ServerState;
-use crate::status::{ApiResult, StatusError};
+use crate::status::ApiResult;
 use crate::{handlers, json_scan};
 
 /// How long a definition that other finalizers keep is `Terminating` at least, so that clients which poll see it.
@@ -42,7 +42,7 @@ pub(super) async fn run(gateway: &ServerState, definition: &Entry, served: Optio
     cache.wait_current(&*gateway.cluster.store).await?;
     let snapshot = cache.snapshot(resource.prefix("").as_bytes(), b"", 0);
     if let Some(key) = snapshot.undecodable.first() {
-        return Err(StatusError::undecodable(key));
+        return Err(cache.decode_error(key));
     }
     if snapshot.entries.is_empty() {
         return finish(gateway, definition, "InstanceDeletionCompleted", "removed all instances").await;

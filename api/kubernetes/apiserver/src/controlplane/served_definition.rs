@@ -100,7 +100,7 @@ impl ServedDefinition {
         let stored = &versions.iter().find(|version| version.is_storage)?.resource;
         let storage = match cached {
             Some(cached) => cached.in_version(stored),
-            None => Storage::start(stored.clone(), gateway.cluster.store.clone()),
+            None => Storage::start(stored.clone(), gateway.cluster.store.clone(), &gateway.cluster.stores.prefix),
         };
         let served = || versions.iter().filter(|version| version.is_served);
         let is_unreachable = served().next().is_some() && served().all(|one| is_unreachable(gateway, &one.resource));

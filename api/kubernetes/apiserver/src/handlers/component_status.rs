@@ -43,7 +43,7 @@ pub async fn read(request: &ApiRequest<'_>) -> Answer {
         let key = served.resource.key("", name).into();
         let value = status.to_string().into();
         let object = Object { key, value, mod_revision: revision, create_revision: revision, lease: 0 };
-        let entry = Entry::new(&served.resource, &object).ok_or_else(|| StatusError::undecodable(&object.key))?;
+        let entry = Entry::new(&served.resource, &object).ok_or_else(|| StatusError::internal("invalid status"))?;
         if !wanted.is_empty() {
             return encode::entry(request, StatusCode::OK, &entry);
         }

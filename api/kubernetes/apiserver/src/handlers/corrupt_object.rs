@@ -8,7 +8,6 @@ use kelson_schema::features::{self, Gate};
 use kelson_wire::store::{ListOptions, Object, StoreError};
 
 use crate::cache::Entry;
-use crate::cluster::key_prefix::Prefix;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
 
@@ -39,12 +38,11 @@ pub(super) async fn failed_get(request: &ApiRequest<'_>, error: StoreError) -> S
 
 /// The error for a get of a value that is no object.
 pub(super) fn undecodable(request: &ApiRequest<'_>, object: &Object) -> StatusError {
-    let key = stored_key(request, &object.key);
     if !is_enabled() {
-        return StatusError::undecodable(&key);
+        return StatusError::undecodable(&request.cluster.stores.prefix, &object.key);
     }
     let why = format!("object not decodable revision={}: {REMEDY}", object.mod_revision);
-    StatusError::internal(storage_error(&key, &why))
+    StatusError::internal(storage_error(&stored_key(request, &object.key), &why))
 }
 
 /// # Errors
@@ -73,9 +71,9 @@ pub(super) fn check_list<'a>(request: &ApiRequest<'_>, keys: impl Iterator<Item 
     Err(error.about(&resource.group, &resource.plural, "list"))
 }
 
-/// The key as etcdctl needs it. With `--etcd-prefix`, a key in `/registry` may be that of another cluster.
+/// The key as etcdctl needs it.
 fn stored_key(request: &ApiRequest<'_>, key: &Bytes) -> Bytes {
-    Prefix::new(&request.cluster.config.store_prefix).stored(key.clone())
+    request.cluster.stores.prefix.stored(key.clone())
 }
 
 fn is_enabled() -> bool {

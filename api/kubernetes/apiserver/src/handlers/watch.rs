@@ -74,9 +74,7 @@ pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> Ans
                 && !request.cluster.stores.is_encrypted(key) =>
         {
             let read = stored.insert(cache.read_through(store, key).await?);
-            read.undecodable
-                .first()
-                .map_or(Ok(Start::After(read.revision)), |key| Err(StatusError::undecodable(key)))?
+            read.undecodable.first().map_or(Ok(Start::After(read.revision)), |key| Err(cache.decode_error(key)))?
         }
         (None | Some(true), None) => {
             cache.wait_current(store).await?;

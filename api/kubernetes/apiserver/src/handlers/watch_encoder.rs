@@ -188,7 +188,7 @@ impl EventEncoder {
             }
             _ => {
                 let encoded = protobuf::encode_text(&self.served.present(&entry.object_bytes())?);
-                encoded.ok_or_else(|| StatusError::undecodable(&entry.key))?
+                encoded.ok_or_else(|| self.served.storage.cache.decode_error(&entry.key))?
             }
         };
         Ok(protobuf::encode::event(kind.name(), &object))

@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::resource::Resource;
 use crate::cache::{self, Cache, Entry};
+use crate::cluster::key_prefix::Prefix;
 
 /// The objects of one resource as the store has them, which all of its versions share.
 pub struct Storage {
@@ -22,8 +23,8 @@ pub struct Storage {
 
 impl Storage {
     /// Starts the watch cache of a resource.
-    pub fn start(resource: Arc<Resource>, store: Arc<dyn Store>) -> Arc<Storage> {
-        let cache = Arc::new(Cache::new(resource.clone()));
+    pub fn start(resource: Arc<Resource>, store: Arc<dyn Store>, prefix: &Prefix) -> Arc<Storage> {
+        let cache = Arc::new(Cache::new(resource.clone(), prefix.clone()));
         // The defaults that a stored object gets depend on the gates.
         let run = FeatureGates::current().scope(cache::run(cache.clone(), store));
         let reflector = AbortOnDropHandle::new(tokio::spawn(run));
@@ -32,7 +33,7 @@ impl Storage {
 
     /// The storage of a resource whose objects are never stored.
     pub fn none(resource: &Arc<Resource>) -> Arc<Storage> {
-        let cache = Arc::new(Cache::new(resource.clone()));
+        let cache = Arc::new(Cache::new(resource.clone(), Prefix::default()));
         Arc::new(Storage { resource: resource.clone(), cache, reflector: None })
     }
 

@@ -88,7 +88,8 @@ pub(super) async fn take(
     let range = cluster.config.node_ports;
     let _turn = cluster.node_ports.lock().await;
     for _ in 0..MAX_ATTEMPTS {
-        let mut bitmap = Bitmap::read(cluster).await?.ok_or_else(|| StatusError::undecodable(&BITMAP))?;
+        let undecodable = || StatusError::undecodable(&cluster.stores.prefix, &BITMAP);
+        let mut bitmap = Bitmap::read(cluster).await?.ok_or_else(undecodable)?;
         // What an earlier attempt has allocated is this Service's to choose.
         let mut taken = bitmap.ports.clone();
         taken.retain(|port| allocated.as_ref().is_none_or(|own| !own.contains(port)));

@@ -58,12 +58,23 @@ async fn from_1_37_the_error_of_a_list_names_up_to_100_corrupt_objects() {
 }
 
 #[tokio::test]
-async fn the_errors_of_a_list_and_a_get_name_the_key_with_the_prefix_of_the_store() {
+async fn errors_name_the_key_with_the_prefix_of_the_store() {
     let cluster = Cluster::with(Config { store_prefix: "/own".into(), ..Config::without_controllers() }).await;
     let key = "/own/secrets/default/b";
     plant(&cluster.store, key, "{").await;
     assert_eq!(cluster.get(SECRETS).await.body["details"]["causes"][0]["field"], key);
-    cluster.get(&format!("{SECRETS}/b")).await.fails_with(500, key);
+    let cached = format!("/b?resourceVersion={}", cluster.store.revision());
+    for rest in
+        ["/b", &cached, "?watch=1&timeoutSeconds=1", "?watch=1&timeoutSeconds=1&fieldSelector=metadata.name%3Db"]
+    {
+        cluster.get(&format!("{SECRETS}{rest}")).await.fails_with(500, key);
+    }
+
+    let quota = "/own/resourcequotas/default/a";
+    plant(&cluster.store, quota, "{").await;
+    // The watch waits until the cache has the change.
+    cluster.get("/api/v1/resourcequotas?watch=1&timeoutSeconds=1").await.fails_with(500, quota);
+    cluster.post(MAPS, config_map("a")).await.fails_with(500, quota);
 }
 
 #[tokio::test]

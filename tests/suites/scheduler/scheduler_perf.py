@@ -37,7 +37,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--keep-reference", action="store_true", help="keep only kube-scheduler's measurements")
     parser.add_argument("--sizes", type=Path, default=SIZES, help="file with the size of each test case")
     parser.add_argument("--cap", type=float, default=3, help="seconds until a backlog is extrapolated; 0: never")
-    # kube-scheduler needs about a minute on two cores for a case without a cap.
+    # kube-scheduler needs about a minute on two cores for SchedulingBasic, which has no cap.
     parser.add_argument("--seconds", type=int, default=180, help="time limit of one case with one scheduler")
     return parser.parse_args()
 

@@ -31,7 +31,7 @@ BUGS = {
 FIND_SECONDS = 120 + 53
 REPEATED_SHARE = 0.9
 # A replay waits for most of its time.
-CONCURRENT_REPLAYS = 5
+CONCURRENT_REPLAYS = 10
 SEEDS = range(1, 21)
 # Only a command that hangs takes so long.
 COMMAND_SECONDS = 3600

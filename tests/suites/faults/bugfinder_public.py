@@ -137,7 +137,7 @@ def main() -> bool:
     parser = path_parser(__doc__, "kelson", "kubectl", "results")
     parser.add_argument("--only", default="", help="pattern of the cases to run")
     parser.add_argument("--runs", type=int, default=50, help="runs with faults in each case")
-    parser.add_argument("--jobs", type=int, default=3, help="runs at a time")
+    parser.add_argument("--jobs", type=int, default=8, help="runs at a time")
     options = parser.parse_args()
     names = [name for name in CASES if re.search(options.only, name)]
     if not names:

@@ -95,10 +95,6 @@ class Page:
         ]
         if absent:
             parts.append(paragraph(f"These have not run with this version: {listed(absent)}."))
-        if earlier := [name for name in absent if name in notes["earlier"]]:
-            rows = [[f"`{name}`", notes["earlier"][name], notes["scope"].get(name, "")] for name in earlier]
-            parts.append("Some of them have totals from development builds of earlier commits:")
-            parts.append(markdown_table(["entry", "checks", "scope"], rows))
         return "\n\n".join(parts)
 
     def render(self) -> str:

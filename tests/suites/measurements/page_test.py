@@ -32,7 +32,7 @@ class PageTest(unittest.TestCase):
 
     def test_template_and_notes_name_existing_entries(self) -> None:
         notes = tomllib.loads(NOTES.read_text())
-        self.assertEqual({*SHOWN, *notes["scope"], *notes["earlier"]} - set(NAMES), {"build", "suites"})
+        self.assertEqual({*SHOWN, *notes["scope"]} - set(NAMES), {"build", "suites"})
 
     def test_figures_and_plots_of_another_program_are_left_out(self) -> None:
         page = render(measured("bench-load", "old", began="1"), measured("overload", "new", began="2"))

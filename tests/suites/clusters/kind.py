@@ -149,7 +149,9 @@ def enter_home(home: Path, options: argparse.Namespace) -> None:
     """Replaces the environment, so that no program finds a cluster, a proxy or a name server of the machine."""
     go = json.loads(subprocess.check_output(["go", "env", "-json", "GOCACHE", "GOPATH", "GOFLAGS", "CGO_ENABLED"]))
     path = f"{home}/bin:{os.environ['PATH']}"
+    of_runner = {name: value for name, value in os.environ.items() if name.startswith("KELSON_SUITE_")}
     os.environ.clear()
+    os.environ.update(of_runner)
     os.environ.update(go, HOME=str(home), XDG_DATA_HOME=str(home), PATH=path, GOPROXY="off", GINKGO_NO_COLOR="true")
     os.environ.update(KELSON_PROGRAM_DIR=str(options.programs), KELSON_KIND_CLUSTER_FILE=str(home / "cluster.json"))
     os.environ["LWS_FOCUS"] = options.lws_focus

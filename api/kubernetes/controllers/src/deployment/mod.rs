@@ -232,6 +232,7 @@ impl Deployments {
     }
 
     /// Writes the status, and the annotation with a new revision. Together they do not change the generation.
+    /// The conditions follow from the stored ones, so the write fails if it is based on an old version.
     async fn write_status(
         &self,
         deployment: &Deployment,
@@ -241,7 +242,7 @@ impl Deployments {
         if *status == deployment.status && revision.is_none() {
             return Ok(());
         }
-        let mut patch = json!({"metadata": {"uid": deployment.metadata.uid}, "status": {
+        let mut patch = json!({"metadata": control::guard(&deployment.metadata), "status": {
             "observedGeneration": status.observed_generation,
             "replicas": or_null(status.replicas),
             "updatedReplicas": or_null(status.updated_replicas),

@@ -227,7 +227,10 @@ impl VolumeBinder {
             events: Events::new(&storage.context.client, "persistentvolume-controller"),
         });
         this.on_change(&storage.claims, |this, delta| {
-            this.queue.add(delta.latest().metadata.key().into());
+            let key = Key::from(delta.latest().metadata.key());
+            this.queue.add(key.clone());
+            // A claim can be deleted, or take another volume, before it names the one that refers to it.
+            this.queue_each(this.storage.volumes_by_claim.get(&*key));
             for claim in [&delta.old, &delta.new].into_iter().flatten() {
                 if !claim.spec.volume_name.is_empty() {
                     this.queue.add(claim.spec.volume_name.as_str().into());

@@ -17,6 +17,8 @@ pub(super) struct StorageInformers {
     /// Claims without a volume.
     pub unbound_claims: Arc<Index<(), VolumeClaim>>,
     pub volumes: Arc<Informer<Volume>>,
+    /// Volumes by the key of the claim that they refer to.
+    pub volumes_by_claim: Arc<Index<Key, Volume>>,
     pub classes: Arc<Informer<StorageClass>>,
     pub attachments: Arc<Informer<VolumeAttachment>>,
     pub attachments_by_volume: Arc<Index<Arc<str>, VolumeAttachment>>,
@@ -30,12 +32,14 @@ impl StorageInformers {
     /// Registers the informers and their indexes.
     pub(super) fn new(context: &Arc<ControllerContext>) -> Arc<StorageInformers> {
         let claims = context.volume_claims.clone();
+        let volumes = context.watch::<Volume>(Gvr::VOLUMES);
         let attachments = context.watch::<VolumeAttachment>(Gvr::VOLUME_ATTACHMENTS);
         Arc::new(StorageInformers {
             context: context.clone(),
             unbound_claims: claims.index(|claim| claim.spec.volume_name.is_empty().then_some(())),
             claims,
-            volumes: context.watch(Gvr::VOLUMES),
+            volumes_by_claim: volumes.index(|volume| volume.claim_key().map(Key::from)),
+            volumes,
             classes: context.watch(Gvr::STORAGE_CLASSES),
             attachments_by_volume: attachments
                 .index(|attachment| Some(Arc::from(attachment.spec.source.persistent_volume_name.as_str()))),

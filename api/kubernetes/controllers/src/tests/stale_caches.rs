@@ -5,6 +5,7 @@ use kelson_wire::kube::{Body, BoxError, Keyed, ListParams, Transport};
 
 use super::*;
 use crate::context::ControllerContext;
+use crate::deployment::Deployments;
 use crate::job::Jobs;
 use crate::namespace::Namespaces;
 use crate::replicaset::ReplicaSets;
@@ -97,6 +98,22 @@ async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
     refresh(client, &Gvr::PODS, &context.pods).await;
     let outcome = controller.sync(&key).await;
     assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+}
+
+#[tokio::test]
+async fn an_outdated_deployment_does_not_replace_newer_conditions() {
+    let context = context().await;
+    let client = &context.client;
+    let controller = Deployments::new(&context);
+    create(client, &Gvr::DEPLOYMENTS, deployment(1)).await;
+    refresh(client, &Gvr::DEPLOYMENTS, &context.deployments).await;
+
+    let newer = json!({"status": {"conditions": [{"type": "Progressing", "status": "True", "reason": "Newer"}]}});
+    client.patch_status(&Gvr::DEPLOYMENTS, "default", "web", PatchKind::Merge, &newer).await.unwrap();
+    let before = list(client, &Gvr::DEPLOYMENTS).await;
+    let outcome = controller.sync(&"default/web".into()).await;
+    assert_eq!(list(client, &Gvr::DEPLOYMENTS).await, before);
+    assert!(outcome.unwrap_err().is_stale());
 }
 
 /// Creates pods, and answers with a timeout.

@@ -41,6 +41,22 @@ async fn a_claim_is_bound_to_an_existing_volume_and_releases_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_is_released_if_its_claim_is_deleted_before_the_binding_is_complete() {
+    let cluster = Cluster::start(0).await;
+    let claim = cluster.create(&Gvr::VOLUME_CLAIMS, claim("data", "")).await;
+    // The other volume mode keeps the binding incomplete.
+    let volume = json!({"metadata": {"name": "disk", "namespace": ""}, "spec": {
+        "capacity": {"storage": "5Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/data"},
+        "volumeMode": "Block", "claimRef": {"namespace": "default", "name": "data", "uid": claim["metadata"]["uid"]},
+    }});
+    cluster.create(&Gvr::VOLUMES, volume).await;
+    cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(|event| event["reason"] == "VolumeMismatch")).await;
+
+    cluster.delete(&Gvr::VOLUME_CLAIMS, "data", json!({})).await;
+    cluster.until(&Gvr::VOLUMES, "disk", |volume| volume["status"]["phase"] == "Released").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_host_path_volume_is_deleted_only_below_tmp() {
     let cluster = Cluster::start(0).await;
     for (name, path) in [("temporary", "/tmp/data"), ("lasting", "/data")] {

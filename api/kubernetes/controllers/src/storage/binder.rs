@@ -19,6 +19,9 @@ use crate::error::Error;
 use crate::events::{Events, Notice};
 use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
 
+/// Interval of the checks of a volume whose claim is not in the cache. Kubernetes checks all volumes this often.
+const RESYNC_PERIOD: Duration = Duration::from_secs(15);
+
 /// Annotation of bound claims.
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 /// Annotation of claims and volumes whose reference to each other was not written by a user.
@@ -213,14 +216,14 @@ fn reclaim_failure(volume: &Volume) -> Option<Notice> {
 }
 
 /// The binder. Its keys are those of claims and volumes.
-pub(super) struct VolumeBinder {
+pub(crate) struct VolumeBinder {
     storage: Arc<StorageInformers>,
     queue: WorkQueue,
     events: Events,
 }
 
 impl VolumeBinder {
-    pub(super) fn new(storage: &Arc<StorageInformers>) -> Arc<VolumeBinder> {
+    pub(crate) fn new(storage: &Arc<StorageInformers>) -> Arc<VolumeBinder> {
         let this = Arc::new(VolumeBinder {
             storage: storage.clone(),
             queue: WorkQueue::new(Duration::ZERO),
@@ -398,15 +401,18 @@ impl VolumeBinder {
         }
     }
 
+    /// Returns the claim of a volume, if the cache has it with the uid that the volume names.
+    fn cached_claim_of(&self, volume: &Volume) -> Option<Arc<VolumeClaim>> {
+        let reference = volume.spec.claim_ref.as_ref()?;
+        self.storage.claims.get(&volume.claim_key()?).filter(|claim| *claim.metadata.uid == *reference.uid)
+    }
+
     /// Returns the claim of a volume. The API is asked if the cache does not have it.
     async fn claim_of(&self, volume: &Volume) -> Result<Option<Arc<VolumeClaim>>, Error> {
         let Some(reference) = volume.spec.claim_ref.as_ref().filter(|one| !one.uid.is_empty()) else {
             return Ok(None);
         };
-        let key = volume.claim_key().unwrap_or_default();
-        if let Some(claim) = self.storage.claims.get(&key)
-            && *claim.metadata.uid == *reference.uid
-        {
+        if let Some(claim) = self.cached_claim_of(volume) {
             return Ok(Some(claim));
         }
         if matches!(volume.status.phase.as_str(), "Released" | "Failed") {
@@ -417,10 +423,9 @@ impl VolumeBinder {
         Ok(claim.map(Arc::new))
     }
 
-    async fn sync_volume(&self, volume: &Volume) -> Result<(), Error> {
-        let claim = self.claim_of(volume).await?;
+    async fn sync_volume(&self, volume: &Volume, claim: Option<&VolumeClaim>) -> Result<(), Error> {
         let meta = &volume.metadata;
-        match volume_step(volume, claim.as_deref()) {
+        match volume_step(volume, claim) {
             VolumeStep::Phase(phase) => self.set_phase(volume, phase, "").await,
             VolumeStep::SyncClaim => {
                 self.queue.add(volume.claim_key().unwrap_or_default().into());
@@ -472,7 +477,12 @@ impl Controller for VolumeBinder {
                 self.sync_claim(&claim).await?;
             }
         } else if let Some(volume) = self.storage.volumes.get(key) {
-            self.sync_volume(&volume).await?;
+            let claim = self.claim_of(&volume).await?;
+            self.sync_volume(&volume, claim.as_deref()).await?;
+            // A claim that is created and deleted between two lists of the cache causes no event.
+            if claim.is_some() && self.cached_claim_of(&volume).is_none() {
+                return Ok(Some(RESYNC_PERIOD));
+            }
         }
         Ok(None)
     }

@@ -11,7 +11,7 @@ use crate::view::{CsiDriver, Pod, StorageClass, Volume, VolumeAttachment, Volume
 
 /// Informers of the storage controllers.
 #[derive(Clone)]
-pub(super) struct StorageInformers {
+pub(crate) struct StorageInformers {
     pub context: Arc<ControllerContext>,
     pub claims: Arc<Informer<VolumeClaim>>,
     /// Claims without a volume.
@@ -30,7 +30,7 @@ pub(super) struct StorageInformers {
 
 impl StorageInformers {
     /// Registers the informers and their indexes.
-    pub(super) fn new(context: &Arc<ControllerContext>) -> Arc<StorageInformers> {
+    pub(crate) fn new(context: &Arc<ControllerContext>) -> Arc<StorageInformers> {
         let claims = context.volume_claims.clone();
         let volumes = context.watch::<Volume>(Gvr::VOLUMES);
         let attachments = context.watch::<VolumeAttachment>(Gvr::VOLUME_ATTACHMENTS);

@@ -9,6 +9,7 @@ use crate::deployment::Deployments;
 use crate::job::Jobs;
 use crate::namespace::Namespaces;
 use crate::replicaset::ReplicaSets;
+use crate::storage::{StorageInformers, VolumeBinder};
 
 async fn context() -> Arc<ControllerContext> {
     Arc::new(ControllerContext::new(api_server().await, Config::default(), Features::default()))
@@ -114,6 +115,28 @@ async fn an_outdated_deployment_does_not_replace_newer_conditions() {
     let outcome = controller.sync(&"default/web".into()).await;
     assert_eq!(list(client, &Gvr::DEPLOYMENTS).await, before);
     assert!(outcome.unwrap_err().is_stale());
+}
+
+#[tokio::test]
+async fn a_volume_is_released_although_the_cache_never_has_its_claim() {
+    let context = context().await;
+    let client = &context.client;
+    let storage = StorageInformers::new(&context);
+    let controller = VolumeBinder::new(&storage);
+    let claim = create(client, &Gvr::VOLUME_CLAIMS, super::storage::claim("data", "")).await;
+    let volume = json!({"metadata": {"name": "disk", "namespace": ""}, "spec": {
+        "capacity": {"storage": "5Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/data"},
+        "claimRef": {"namespace": "default", "name": "data", "uid": claim["metadata"]["uid"]},
+    }});
+    create(client, &Gvr::VOLUMES, volume).await;
+    refresh(client, &Gvr::VOLUMES, &storage.volumes).await;
+    assert_eq!(controller.sync(&"disk".into()).await.unwrap(), Some(Duration::from_secs(15)));
+
+    let patch = json!({"metadata": {"finalizers": null}});
+    client.patch::<IgnoredAny>(&Gvr::VOLUME_CLAIMS, "default", "data", "", PatchKind::Merge, &patch).await.unwrap();
+    client.delete(&Gvr::VOLUME_CLAIMS, "default", "data", &json!({})).await.unwrap();
+    assert_eq!(controller.sync(&"disk".into()).await.unwrap(), None);
+    assert_eq!(list(client, &Gvr::VOLUMES).await[0]["status"]["phase"], "Released");
 }
 
 /// Creates pods, and answers with a timeout.

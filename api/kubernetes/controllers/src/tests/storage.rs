@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn claim(name: &str, class: &str) -> Value {
+pub(super) fn claim(name: &str, class: &str) -> Value {
     json!({"metadata": {"name": name}, "spec": {
         "accessModes": ["ReadWriteOnce"], "storageClassName": class, "resources": {"requests": {"storage": "1Gi"}},
     }})

@@ -4,7 +4,6 @@ use crate::prometheus::{TextWriter, number};
 
 /// Linux reports process times in units of 10 ms, independent of the kernel's timer.
 const TICKS: f64 = 100.0;
-const PAGE_BYTES: u64 = 4096;
 
 /// Writes all of them.
 pub fn write(page: &mut TextWriter) {
@@ -16,8 +15,8 @@ pub fn write(page: &mut TextWriter) {
     if let Some(bytes) = stat_field(&stat, 23) {
         page.gauge("process_virtual_memory_bytes", "Size of the address space in bytes.", bytes);
     }
-    if let Some(pages) = stat_field(&stat, 24) {
-        page.gauge("process_resident_memory_bytes", "Memory in use in bytes.", pages * PAGE_BYTES);
+    if let Some(bytes) = resident_bytes(&read("status")) {
+        page.gauge("process_resident_memory_bytes", "Memory in use in bytes.", bytes);
     }
     write_start_time(page);
     if let Some(files) = open_files() {
@@ -68,6 +67,12 @@ fn stat_field(stat: &str, number: usize) -> Option<u64> {
     fields.split_ascii_whitespace().nth(number - 3)?.parse().ok()
 }
 
+/// Resident memory from `status`, which has it in KiB. `stat` counts pages, which have 4, 16 or 64 KiB on arm64.
+fn resident_bytes(status: &str) -> Option<u64> {
+    let kibibytes = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_ascii_whitespace().next())?;
+    Some(kibibytes.parse::<u64>().ok()? * 1024)
+}
+
 /// Returns a soft limit. An unlimited value becomes the maximum.
 fn limit(name: &str) -> Option<u64> {
     let limits = read("limits");
@@ -85,4 +90,16 @@ fn network(table: &str) -> Option<(f64, f64)> {
         pairs.find(|(name, _)| *name == wanted).and_then(|(_, number)| number.parse::<f64>().ok())
     };
     Some((find("InOctets")?, find("OutOctets")?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resident_memory_is_converted_from_kibibytes() {
+        let status = "Name:\tkelson\nVmHWM:\t    4096 kB\nVmRSS:\t    2048 kB\nRssAnon:\t    1024 kB\n";
+        assert_eq!(resident_bytes(status), Some(2 << 20));
+        assert_eq!(resident_bytes(""), None);
+    }
 }

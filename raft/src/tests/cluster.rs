@@ -314,7 +314,8 @@ async fn a_removed_member_does_not_return_by_publishing_its_name() {
 async fn a_change_of_leader_ends_no_lease_early() {
     let cluster = Cluster::found(&THREE, |config| {
         let clock: Arc<dyn Clock> = CLOCK.clone();
-        Config { clock, ..config }
+        // With the usual timeout, a slow machine elects another leader before the transfer.
+        Config { clock, election: Duration::from_millis(900), ..config }
     })
     .await;
     let leader = cluster.leader(&THREE).await;

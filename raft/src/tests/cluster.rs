@@ -314,8 +314,7 @@ async fn a_removed_member_does_not_return_by_publishing_its_name() {
 async fn a_change_of_leader_ends_no_lease_early() {
     let cluster = Cluster::found(&THREE, |config| {
         let clock: Arc<dyn Clock> = CLOCK.clone();
-        // With the usual timeout, a slow machine elects another leader before the transfer.
-        Config { clock, election: Duration::from_millis(900), ..config }
+        Config { clock, ..config }
     })
     .await;
     let leader = cluster.leader(&THREE).await;

@@ -257,6 +257,8 @@ impl Cluster {
         let founder =
             |id: &u64| Member { id: *id, name: format!("member{id}"), peer_urls: vec![url(*id)], ..Member::default() };
         let is_founder = self.founders.contains(&id);
+        // Most tests expect the leader to stay. An emulated member can be silent for longer than the usual timeout.
+        let slowdown = if std::env::var_os("EMULATOR").is_some() { 3 } else { 1 };
         (self.change)(Config {
             node_id: id,
             cluster_id: 77,
@@ -265,8 +267,8 @@ impl Cluster {
             client_urls: vec![format!("http://member{id}:2379")],
             founders: if is_founder { self.founders.iter().map(founder).collect() } else { Vec::new() },
             joins: !is_founder,
-            heartbeat: Duration::from_millis(20),
-            election: Duration::from_millis(300),
+            heartbeat: Duration::from_millis(20) * slowdown,
+            election: Duration::from_millis(300) * slowdown,
             health_interval: Duration::ZERO,
             dial: Some(Arc::new(Socket { net: self.net.clone(), from: id })),
             ..config()

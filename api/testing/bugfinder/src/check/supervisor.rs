@@ -62,6 +62,8 @@ pub(super) struct Supervisor<'a> {
     /// Open watches while the operator last ran undisturbed, and the most since the disturbance.
     usual_watches: usize,
     watches: usize,
+    /// Open watches at the last sample.
+    sampled_watches: usize,
     exits: u32,
     last_change: Option<Instant>,
     last_progress: Option<Instant>,
@@ -111,6 +113,7 @@ impl<'a> Supervisor<'a> {
             lease_lost_at: None,
             usual_watches: 0,
             watches: 0,
+            sampled_watches: 0,
             exits: 0,
             last_change: None,
             last_progress: None,
@@ -207,11 +210,14 @@ impl<'a> Supervisor<'a> {
         if has_new_watch {
             self.watches = activity.open_watches;
         }
+        // A hold must outlast the filling of caches, or the operator never acts on the stale state.
+        let earlier_watches = std::mem::replace(&mut self.sampled_watches, activity.open_watches);
+        let is_filling_caches = self.held_since.is_some() && activity.open_watches > earlier_watches;
         // A new watch also ends a pause: controller-runtime opens one at its first read of a kind.
         if self.last_progress.replace(last_progress) != Some(last_progress) || has_new_watch {
             self.longest_pause = self.longest_pause.max(self.slept);
             self.restart_quiet_time();
-        } else if has_changed {
+        } else if has_changed || is_filling_caches {
             self.quiet_since = self.now;
         }
         if std::mem::replace(&mut self.requests, activity.requests) != activity.requests || activity.in_flight > 0 {

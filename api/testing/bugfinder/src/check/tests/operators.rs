@@ -259,6 +259,31 @@ async fn a_failed_read_that_counts_as_an_empty_list_is_found() {
 }
 
 #[tokio::test]
+async fn a_stale_state_lasts_while_the_operator_fills_its_caches() {
+    let steps = [set("a"), set("b")];
+    let report = check(&steps, FaultKind::StaleRestart, |pass| {
+        async move {
+            // Together they take longer than the quiet period.
+            let cached = ListParams { resource_version: "0".into(), ..ListParams::default() };
+            let mut watches = Vec::new();
+            for _ in 0..8 {
+                watches.push(pass.client.watch(&Gvr::CONFIG_MAPS, NAMESPACE, &cached, &[("watch", "true")]).await?);
+                pause(1).await;
+            }
+
+            let backups = ListParams { label_selector: "backup".into(), ..cached };
+            if pass.client.list::<Value>(&Gvr::CONFIG_MAPS, NAMESPACE, &backups).await?.items.is_empty() {
+                let backup = config_map(json!({"generateName": "backup-", "labels": {"backup": "yes"}}));
+                pass.client.create::<Value>(&Gvr::CONFIG_MAPS, NAMESPACE, &backup).await?;
+            }
+            Ok(())
+        }
+        .boxed()
+    });
+    assert_eq!(signatures(&report.await.unwrap()), ["duplicated-object ConfigMap backup-*"]);
+}
+
+#[tokio::test]
 async fn a_panic_is_a_finding_and_another_exit_a_note() {
     async fn exits(pass: Pass, output: &str) -> Result<()> {
         pass.ensure("result").await.inspect_err(|_| pass.log.lock().push_str(output))

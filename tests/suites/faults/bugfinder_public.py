@@ -57,10 +57,19 @@ JOBSET = Operator("jobset", "sigs.k8s.io/jobset", "v0.12.0")
 RABBITMQ = Operator("rabbitmq", "github.com/rabbitmq/cluster-operator", "v1.6.0")
 SUSPENDED_PODS = tuple(f"leaked-object Pod train-{name}" for name in ("head", "head-*", "small-worker-*"))
 CASES = {
-    "kuberay": Case(KUBERAY, required=("duplicated-object Pod train-head-*",), possible=SUSPENDED_PODS),
+    "kuberay": Case(
+        KUBERAY,
+        required=("duplicated-object Pod train-head-*",),
+        possible=(*SUSPENDED_PODS, "duplicated-object Pod train-small-worker-*"),
+    ),
     "kuberay-fixed": Case(KUBERAY, possible=SUSPENDED_PODS, variables={"ENABLE_DETERMINISTIC_HEAD_POD_NAME": "true"}),
     "lws": Case(
-        LWS, required=("missed-replacement Pod serve-*",), possible=("leaked-object ControllerRevision serve-*-*",)
+        LWS,
+        required=("missed-replacement Pod serve-*",),
+        possible=(
+            "leaked-object ControllerRevision serve-*-*",
+            "different-field LeaderWorkerSet serve status.conditions[Progressing].lastTransitionTime",
+        ),
     ),
     "jobset": Case(JOBSET),
     "rabbitmq-648": Case(

@@ -48,8 +48,8 @@ class Page:
         self.entries = entries
         self.results = results
         by_time = sorted(results.values(), key=lambda result: result.began)
-        # The page is about the program that ran last. Its first result has the earliest commit with those sources.
-        product = max(by_time, key=lambda result: (result.profile == "dist", result.began)).product
+        # The page is about the last measured program. Its first result has the earliest commit with those sources.
+        product = max(by_time, key=lambda one: (one.profile == "dist", bool(one.figures), one.began)).product
         self.current = {result.suite: result for result in by_time if result.product == product}
         self.first = next(iter(self.current.values()))
 

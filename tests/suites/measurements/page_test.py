@@ -49,6 +49,13 @@ class PageTest(unittest.TestCase):
         self.assertIn("figure of overload", page)
         self.assertIn("| `loom` | passed at new |", page)
 
+    def test_figures_stay_until_a_later_program_is_measured(self) -> None:
+        oidc = replace(measured("oidc", "new", began="2"), figures=[])
+        page = render(measured("overload", "old", began="1"), oidc)
+        self.assertIn("at commit old", page)
+        self.assertIn("figure of overload", page)
+        self.assertIn("| `oidc` | passed at new |", page)
+
     def test_a_failure_stands_beside_its_figures(self) -> None:
         page = render(replace(measured("overload", "new", began="1"), status=Status.FAILED, failed=2))
         self.assertIn("figure of overload |\n\nA check of `overload` has failed.", page)

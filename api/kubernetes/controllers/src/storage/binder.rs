@@ -473,7 +473,7 @@ queued!(VolumeBinder, "persistent volume");
 impl Controller for VolumeBinder {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if is_claim(key) {
-            if let Some(claim) = self.storage.claims.get(key).filter(|claim| !claim.metadata.is_terminating()) {
+            if let Some(claim) = self.storage.claims.get(key) {
                 self.sync_claim(&claim).await?;
             }
         } else if let Some(volume) = self.storage.volumes.get(key) {

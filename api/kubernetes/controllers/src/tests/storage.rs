@@ -57,6 +57,21 @@ async fn a_volume_is_released_if_its_claim_is_deleted_before_the_binding_is_comp
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_terminating_claim_can_lose_its_volume() {
+    let cluster = with_driver(0).await;
+    let mut kept = claim("data", "now");
+    kept["metadata"]["finalizers"] = json!(["example.com/keep"]);
+    cluster.create(&Gvr::VOLUME_CLAIMS, kept).await;
+    let bound = cluster.until(&Gvr::VOLUME_CLAIMS, "data", |claim| claim["status"]["phase"] == "Bound").await;
+    cluster.delete(&Gvr::VOLUME_CLAIMS, "data", json!({})).await;
+
+    let volume = bound["spec"]["volumeName"].as_str().unwrap();
+    cluster.delete(&Gvr::VOLUMES, volume, json!({})).await;
+    cluster.patch(&Gvr::VOLUMES, volume, json!({"metadata": {"finalizers": null}})).await;
+    cluster.until(&Gvr::VOLUME_CLAIMS, "data", |claim| claim["status"]["phase"] == "Lost").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_released_host_path_volume_is_deleted_only_below_tmp() {
     let cluster = Cluster::start(0).await;
     for (name, path) in [("temporary", "/tmp/data"), ("lasting", "/data")] {

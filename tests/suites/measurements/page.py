@@ -90,11 +90,11 @@ class Page:
         absent = [name for name in self.entries if name not in self.results]
         parts = [
             f"Of {len(self.entries)} entries, {passes[True]} passed, {passes[False]} failed, "
-            f"and {len(absent)} did not run.",
+            f"and {len(absent)} have no recorded result.",
             markdown_table(["entry", "result", "checks", "scope"], rows),
         ]
         if absent:
-            parts.append(paragraph(f"These have not run with this version: {listed(absent)}."))
+            parts.append(paragraph(f"These have no recorded result for this version: {listed(absent)}."))
         return "\n\n".join(parts)
 
     def render(self) -> str:

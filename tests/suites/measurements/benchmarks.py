@@ -48,6 +48,7 @@ def requests(report: Any) -> list[Table]:
 def store(report: Any) -> list[Table]:
     details = {
         "device_bytes_per_put": "bytes that the disk gets for a put",
+        "idle_p99_ms": "p99 in ms just after filling, before the member is added",
         "caught_up_seconds": "seconds to catch up",
         "restart_seconds": "seconds to start",
         "restarted_rss_mib": "MiB after the start",

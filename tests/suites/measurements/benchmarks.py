@@ -19,8 +19,9 @@ def number(value: float | None) -> str:
 
 
 def ratio(value: float | None) -> str:
-    """Bold marks the cases in which Kelson is worse."""
-    return f"**{number(value)}**" if value is not None and value < 1 else number(value)
+    """Bold marks the cases in which Kelson is worse, unless the ratio rounds to 1."""
+    text = number(value)
+    return f"**{text}**" if value is not None and value < 1 and text != "1" else text
 
 
 def both_sides(comparison: Any, figure: str, scale: float = 1) -> str:

@@ -4,6 +4,7 @@ import tomllib
 import unittest
 from dataclasses import replace
 
+from measurements.benchmarks import ratio
 from measurements.page import NOTES, PAGE, PLACEHOLDER, TEMPLATE, Page
 from runner.record import read_record
 from runner.release import ENTRIES
@@ -25,6 +26,9 @@ def render(*results: Result) -> str:
 class PageTest(unittest.TestCase):
     def test_the_page_is_that_of_the_record(self) -> None:
         self.assertEqual(PAGE.read_text(), render(*read_record().values()), "run `make measurements`")
+
+    def test_only_a_ratio_that_is_printed_below_1_is_bold(self) -> None:
+        self.assertEqual([ratio(value) for value in (0.99, 0.9999, 1.5, None)], ["**0.99**", "1", "1.5", ""])
 
     def test_each_figure_has_one_place(self) -> None:
         with_figures = [name for name, result in read_record().items() if result.figures]

@@ -8,6 +8,10 @@ use std::time::{Duration, SystemTime};
 use serde::Deserialize;
 use time::macros::format_description;
 
+/// The time in the name of a rotated file.
+const TIMESTAMP: &[time::format_description::BorrowedFormatItem<'static>] =
+    format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
+
 /// When a file is full, and how many old ones are kept: etcd's `log-rotation-config-json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
@@ -82,8 +86,7 @@ impl RotatingFile {
     }
 
     fn rotate(&mut self) -> io::Result<()> {
-        let format = format_description!("[year]-[month]-[day]T[hour]-[minute]-[second].[subsecond digits:3]");
-        let stamp = time::OffsetDateTime::now_utc().format(format).unwrap_or_default();
+        let stamp = time::OffsetDateTime::now_utc().format(TIMESTAMP).unwrap_or_default();
         let (before, after) = self.around();
         std::fs::rename(&self.path, self.path.with_file_name(format!("{before}{stamp}{after}")))?;
         let mode = self.file.metadata()?.permissions();
@@ -110,7 +113,7 @@ impl RotatingFile {
         let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
         let is_old = |name: &str| {
             let stamp = name.strip_prefix(&before).and_then(|rest| rest.strip_suffix(&after));
-            stamp.is_some_and(|stamp| stamp.len() == "2026-11-22T22-53-53.376".len())
+            stamp.is_some_and(|stamp| time::PrimitiveDateTime::parse(stamp, TIMESTAMP).is_ok())
         };
         let listed = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let mut old: Vec<_> = listed
@@ -158,6 +161,16 @@ mod tests {
         // Those put aside within one millisecond have one name.
         assert!((2..=3).contains(&files()), "{}", files());
         assert!(std::fs::metadata(&path).unwrap().len() <= 1 << 20);
+    }
+
+    #[test]
+    fn a_file_with_a_similar_name_is_not_deleted() {
+        let folder = tempfile::tempdir().unwrap();
+        let notes = folder.path().join("etcd-2020-01-01-outage-notes.log");
+        std::fs::write(&notes, "").unwrap();
+        let rotation = Rotation { maxbackups: 1, ..Rotation::default() };
+        RotatingFile::open(&folder.path().join("etcd.log"), Some(rotation)).unwrap().rotate().unwrap();
+        assert!(notes.exists());
     }
 
     #[test]

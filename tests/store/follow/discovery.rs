@@ -4,11 +4,12 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kelson_wire::pb::etcdserverpb::MemberListResponse;
+use kelson_wire::pb::etcdserverpb::{MemberAddRequest, MemberListResponse};
 use serde_json::{Value, json};
 
 use super::members::Members;
-use crate::cluster::START;
+use crate::cluster::{START, peer};
+use crate::store::member::etcdctl;
 
 fn send(url: &str, request: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
@@ -62,4 +63,32 @@ fn a_websocket_passes_the_relay() {
         socket.read_exact(&mut pong).unwrap();
         assert_eq!(pong, [0x8a, 0]);
     }
+}
+
+#[test]
+fn membership_changes_do_not_pass_the_relay() {
+    let Some(program) = peer("KELSON_TEST_ETCDCTL", "membership changes through a relay") else { return };
+    let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
+    let ours = Members::following(1, &etcd).started();
+    let members = || etcd.client(0).call::<MemberListResponse>("Cluster/MemberList", ()).unwrap().members;
+    let before = members();
+    let (id, url) = (before[0].id, ours.group.members[0].peer());
+
+    let changes =
+        [format!("add b --peer-urls={url}"), format!("update {id:x} --peer-urls={url}"), format!("remove {id:x}")];
+    for change in changes {
+        let line = format!("--endpoints={} member {change}", ours.url(0));
+        let (has_succeeded, output) = etcdctl(&program, &line.split(' ').collect::<Vec<_>>());
+        assert!(!has_succeeded && output.contains("connect to etcd itself"), "{output}");
+    }
+    let body = json!({"peerURLs": [url]}).to_string();
+    let request = format!("POST /v3/cluster/member/add HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    assert!(read_head(&mut send(&ours.url(0), &request))[0].contains("400"));
+
+    let client = ours.client(0);
+    client.watch_through(|| {
+        client.send("Cluster/MemberAdd", MemberAddRequest { peer_ur_ls: vec![url], is_learner: false }).unwrap_err();
+        client.put("key", "value").unwrap()
+    });
+    assert_eq!(members(), before);
 }

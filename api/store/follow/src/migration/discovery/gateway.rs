@@ -6,15 +6,15 @@ use std::pin::pin;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
+use hyper::header::{CONTENT_LENGTH, CONTENT_TYPE, TRANSFER_ENCODING};
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode, client, server, upgrade};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, copy_bidirectional};
 
-use super::{ClientUrls, distribute};
+use super::{ClientUrls, FAILED_PRECONDITION, REFUSAL, distribute};
 
 const PATHS: [&str; 2] = ["/v3/cluster/member/list", "/v3beta/cluster/member/list"];
 /// A larger list ends the connection.
@@ -34,6 +34,9 @@ pub(super) async fn filter(
     let upgrades = &Mutex::new(None);
     let forward = service_fn(move |mut request: Request<Incoming>| async move {
         let is_list = PATHS.contains(&request.uri().path());
+        if !is_list && request.uri().path().contains("/cluster/member/") {
+            return refusal();
+        }
         let client_upgrade = upgrade::on(&mut request);
         let mut sender = sender.lock().await;
         sender.ready().await.map_err(io::Error::other)?;
@@ -65,6 +68,12 @@ pub(super) async fn filter(
     let (client, etcd) = tokio::try_join!(client, etcd)?;
     copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(etcd)).await?;
     Ok(())
+}
+
+fn refusal() -> io::Result<Response<Body>> {
+    let body = json!({"code": FAILED_PRECONDITION, "message": REFUSAL}).to_string();
+    let response = Response::builder().status(StatusCode::BAD_REQUEST).header(CONTENT_TYPE, "application/json");
+    response.body(Either::Right(body.into())).map_err(io::Error::other)
 }
 
 async fn rewrite(response: Response<Incoming>, urls: Vec<String>) -> io::Result<Response<Body>> {

@@ -1,21 +1,27 @@
 //! Replaces the responses of `Cluster/MemberList` in the frames of HTTP/2. Pings, flow control and errors stay between
 //! the client and etcd.
+//!
+//! Dropping the frames of a membership change would corrupt header compression and flow control. Its message is
+//! overwritten instead, so that etcd rejects it as too large, and the reason is appended to etcd's trailers.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::future::pending;
 use std::io;
 
 use bytes::{Buf, BytesMut};
 use kelson_wire::http2::frame::{HEAD, flag, kind};
+use kelson_wire::http2::hpack::{Indexing, literal};
 use kelson_wire::http2::{DEFAULT_FRAME, Decoder, Head, MAX_WINDOW, PREFACE};
 use kelson_wire::pb::etcdserverpb::MemberListResponse;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, split};
 
-use super::{ClientUrls, distribute};
+use super::{ClientUrls, FAILED_PRECONDITION, REFUSAL, distribute};
 
 const METHOD: &[u8] = b"/etcdserverpb.Cluster/MemberList";
+/// All other methods of this service change members.
+const SERVICE: &[u8] = b"/etcdserverpb.Cluster/";
 /// Largest frame or header block of a client, and largest list. A larger one ends the connection.
 const MAX_BYTES: usize = 1 << 20;
 /// Most unanswered requests for the list. A further one ends the connection.
@@ -32,6 +38,8 @@ struct Rewriter {
     header_block: Vec<u8>,
     /// The received part of each requested list, by stream.
     pending: HashMap<u32, Vec<u8>>,
+    /// The streams of unanswered membership changes.
+    refused: HashSet<u32>,
     /// Bytes that the client has received and etcd has not sent. etcd must get no credit for them.
     added_bytes: u32,
 }
@@ -89,7 +97,12 @@ impl Rewriter {
     fn request(&mut self, head: Head, payload: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         match head.kind {
             kind::HEADERS | kind::CONTINUATION => self.read_headers(head, payload)?,
+            kind::DATA if self.refused.contains(&head.stream) => {
+                write_frame(Head { flags: head.flags & !flag::PADDED, ..head }, &vec![0xff; payload.len()], out);
+                return Ok(());
+            }
             kind::RST_STREAM => {
+                self.refused.remove(&head.stream);
                 // The client returns credit only for what it has received.
                 if let Some(part) = self.pending.remove(&head.stream).filter(|part| !part.is_empty()) {
                     let update = Head { kind: kind::WINDOW_UPDATE, flags: 0, stream: 0, ..head };
@@ -119,13 +132,23 @@ impl Rewriter {
         let decoded = self.decoder.decode(&std::mem::take(&mut self.header_block), |name, value| {
             if name == b":path" && value == METHOD {
                 self.pending.insert(head.stream, Vec::new());
+            } else if name == b":path" && value.starts_with(SERVICE) {
+                self.refused.insert(head.stream);
             }
         });
         decoded.map_err(io::Error::other)?;
-        check_bound(self.pending.len(), MAX_PENDING)
+        check_bound(self.pending.len() + self.refused.len(), MAX_PENDING)
     }
 
     fn response(&mut self, head: Head, payload: &[u8], urls: ClientUrls, out: &mut Vec<u8>) -> io::Result<()> {
+        let has_trailers = head.kind == kind::HEADERS && head.flags == flag::END_STREAM | flag::END_HEADERS;
+        if (has_trailers || head.kind == kind::RST_STREAM) && self.refused.remove(&head.stream) && has_trailers {
+            let mut trailers = payload.to_vec();
+            literal(Indexing::None, b"grpc-status", FAILED_PRECONDITION.to_string().as_bytes(), &mut trailers);
+            literal(Indexing::None, b"grpc-message", REFUSAL.as_bytes(), &mut trailers);
+            write_frame(head, &trailers, out);
+            return Ok(());
+        }
         // etcd does not pad, and trailers follow its list.
         let has_list = head.kind == kind::DATA && head.flags == 0;
         let Some(list) = self.pending.get_mut(&head.stream).filter(|_| has_list) else {

@@ -208,6 +208,12 @@ fn advise(settings: &MemberSettings) {
     if settings.unsafe_no_fsync {
         log::warn("--unsafe-no-fsync is set: a power cut will lose acknowledged writes", &[]);
     }
+    for (prefix, tls) in [("", &settings.client_tls), ("peer-", &settings.peer_tls)] {
+        if tls.client_cert_auth && tls.trusted_ca_file.is_empty() && !tls.cert_file.is_empty() {
+            let risk = "accepts certificates from every CA that this system trusts";
+            log::warn(&format!("--{prefix}client-cert-auth without --{prefix}trusted-ca-file {risk}"), &[]);
+        }
+    }
     if settings.max_request_bytes > 10 << 20 {
         let given = ("max-request-bytes", Json::from(settings.max_request_bytes));
         log::warn("exceeded recommended request limit", &[given, ("recommended-request-bytes", (10 << 20).into())]);

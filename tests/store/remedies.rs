@@ -30,7 +30,7 @@ pub fn run_printed(message: &str, start: &str, further: &[String]) -> Result<Str
 }
 
 /// Repeats the command until it succeeds. Members refuse changes for some seconds after they have connected.
-fn run_etcdctl(endpoint: &str, command: &[String], further: &[&str]) {
+pub fn run_etcdctl(endpoint: &str, command: &[String], further: &[&str]) {
     let Some(program) = peer("KELSON_TEST_ETCDCTL", "the remedies of the store") else { return };
     let words: Vec<_> = command[1..].iter().map(String::as_str).collect();
     poll::until(&command.join(" "), START, || {
@@ -67,7 +67,7 @@ pub fn replace_member(group: &mut Group, at: usize, message: &str) {
 }
 
 /// Starts a member that must fail, and returns its last message.
-fn refusal(members: &mut Members, at: usize) -> String {
+pub fn refusal(members: &mut Members, at: usize) -> String {
     let program = members.begin(at);
     assert!(!program.ended(START).success());
     let message = program.output().lines().last().unwrap().to_owned();
@@ -169,7 +169,35 @@ fn a_copy_that_has_lost_a_member_starts_again() {
     ours.group.kill(1);
     fs::remove_dir_all(ours.data(1)).unwrap();
     let message = refusal(&mut ours, 1);
-    assert!(message.contains("etcdctl reaches etcd, so instead point the clients to etcd"), "{message}");
+    assert!(message.contains("etcd has all data, so point the clients to etcd"), "{message}");
+    assert!(!message.contains("etcdctl") && !message.contains("--force-new-cluster"), "{message}");
     ours.abandon();
     ours.started().wait_for_copy(1);
+}
+
+#[test]
+fn after_the_cut_over_no_remedy_deletes_the_other_members() {
+    let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
+    let mut ours = Members::following(2, &etcd).started();
+    ours.wait_for_copy(etcd.client(0).put("key", "value").unwrap());
+    ours.migrate(0, &["cut-over", "--ignore-clients", "--max-pause=1m"]).unwrap();
+    assert_serves(&ours, 0);
+    ours.group.terminate(1);
+    fs::remove_dir_all(ours.data(1).join("log")).unwrap();
+    let message = refusal(&mut ours, 1);
+    assert!(message.contains("etcdctl member add") && !message.contains("point the clients to etcd"), "{message}");
+
+    ours.group.kill(0);
+    let message = refusal(&mut ours, 1);
+    assert!(message.contains("delete nothing yet") && !message.contains("etcdctl"), "{message}");
+}
+
+#[test]
+fn a_member_without_a_quorum_does_not_advise_deleting_the_data_of_etcd() {
+    let Some(etcd) = Members::etcd(1) else { return };
+    let mut ours = Members::returning(2, &etcd);
+    ours.begin(0);
+    poll::until("the status", START, || ours.status(0));
+    let message = ours.migrate(0, &["back"]).unwrap_err();
+    assert!(message.contains("start the other members") && !message.contains("delete"), "{message}");
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kelson_common::file::sync_parent;
 use kelson_etcd::Listener;
 use kelson_follow::SourceOptions;
-use kelson_follow::migration::{self, FOLDER, Migration, Relays, Replacement, START_AGAIN};
+use kelson_follow::migration::{self, FOLDER, Migration, Relays, Replacement, START_AGAIN, Side};
 use kelson_raft::{Config, Node};
 
 use crate::cluster::ClusterIdentity;
@@ -26,6 +26,12 @@ const UNFINISHED: &str = "this member is part of a migration, and etcd may still
 /// The reason why `kelson store` refuses a member on the way back.
 const GONE_BACK: &str = "this member is part of a migration back to etcd, which may have newer writes: start it with \
                          `kelson migrate --to`, or delete its data when no client uses it any more";
+
+const UNKNOWN_SIDE: &str = "it is unknown whether etcd or Kelson has the current data, so delete nothing yet. Start the \
+                            other members, and then this one again. If they are lost, see docs/tasks/migrate.md";
+
+/// The words with which the store's remedies begin.
+const REMEDY_STARTS: [&str; 4] = ["; to recover, ", ": remove it (", ". Restore all members", ". Keep a copy"];
 
 /// The ports of a migrating member. They stay open between its runs, so that relayed clients do not notice those.
 pub struct Ports {
@@ -183,12 +189,25 @@ pub async fn check_forced_start(
     checked
 }
 
-/// Corrects a remedy that changes members. Before the cut-over its commands would change those of etcd.
-pub fn adapt_remedy(failure: String, source: Option<&SourceOptions>) -> String {
-    if source.is_none_or(SourceOptions::is_target) || !failure.contains("etcdctl member") {
-        return failure;
-    }
-    format!("{failure}. That holds only after the cut-over. Before it etcdctl reaches etcd, so instead {START_AGAIN}")
+/// Replaces a remedy that changes members, unless Kelson serves. Otherwise its commands would be meant for the copy,
+/// but sent to etcd.
+pub async fn adapt_remedy(failure: String, settings: &MemberSettings, source: Option<&SourceOptions>) -> String {
+    let Some(source) = source.filter(|_| failure.contains("etcdctl member")) else { return failure };
+    let members = cluster::members(&settings.initial_cluster).unwrap_or_default();
+    let mut others = cluster::identity(&settings.name, &members, "").members;
+    others.retain(|member| member.name != settings.name);
+    let side = match tls::dial(settings) {
+        Ok(dial) => migration::serving_side(source, &dial, &others, &settings.data_path()).await,
+        Err(_) => None,
+    };
+    let remedy = match side {
+        Some(Side::Kelson) => return format!("{failure}. Start the replacement with `kelson store`"),
+        Some(Side::Etcd) if source.is_target() => "etcd has all data, so point this member's clients to etcd".into(),
+        Some(Side::Etcd) => format!("etcd has all data, so {START_AGAIN}"),
+        _ => UNKNOWN_SIDE.to_owned(),
+    };
+    let end = REMEDY_STARTS.iter().filter_map(|start| failure.find(start)).min().unwrap_or(failure.len());
+    format!("{}. This member is part of a migration: {remedy}", &failure[..end])
 }
 
 fn has_tls(settings: &MemberSettings) -> bool {

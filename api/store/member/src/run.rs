@@ -43,11 +43,14 @@ pub async fn run(mut settings: MemberSettings, source: Option<&SourceOptions>) -
     let mut ports = None;
     loop {
         // A member has received a snapshot or a new copy of etcd now, and starts from it as after any restart.
-        let ended = once(&mut settings, &mut signals, source, &mut ports).await;
-        if let Some(exit) = ended.map_err(|why| migration::adapt_remedy(why, source))? {
-            return Ok(exit);
+        match once(&mut settings, &mut signals, source, &mut ports).await {
+            Ok(Some(exit)) => return Ok(exit),
+            Ok(None) => log::info("restarting from the state that another member has sent", &[]),
+            Err(why) => {
+                drop(ports);
+                return Err(migration::adapt_remedy(why, &settings, source).await);
+            }
         }
-        log::info("restarting from the state that another member has sent", &[]);
     }
 }
 

@@ -262,9 +262,24 @@ impl MigratingMember {
         match timeout(COMMAND_TIMEOUT, control::receive(&mut stream)).await?? {
             Request::Status => control::send(&mut stream, &Response::Ok(self.status().await)).await,
             Request::CutOver(request) => respond(&mut stream, self.cut_over(request)).await,
-            Request::PrepareBack => respond(&mut stream, self.back.prepare(self.monitor.phase())).await,
-            Request::GoBack(request) => respond(&mut stream, self.back.run(self.monitor.phase(), request)).await,
+            Request::PrepareBack => {
+                respond(&mut stream, async { self.back.prepare(self.confirmed_phase().await?).await }).await
+            }
+            Request::GoBack(request) => {
+                respond(&mut stream, async { self.back.run(self.confirmed_phase().await?, request).await }).await
+            }
         }
+    }
+
+    /// A restarted or isolated member may have missed the commit of the way back. It must not advise deleting etcd's
+    /// data then.
+    async fn confirmed_phase(&self) -> Response<Phase> {
+        if self.monitor.phase() == Phase::Serving {
+            self.node.read_barrier().await.map_err(|error| {
+                format!("it is unknown which side has the current data ({error}): start the other members first")
+            })?;
+        }
+        Ok(self.monitor.phase())
     }
 
     fn coordinator(&self) -> &str {

@@ -368,7 +368,8 @@ fn what_etcdutl_has_restored_starts() {
         assert_eq!(peers.everything(&ours), expected);
         ours.stop();
     }
-    assert!(std::fs::read(at("restored/member/snap/db")).expect("still there") == original);
+    let mut folders = std::fs::read_dir(at("restored")).expect("a directory").flatten();
+    assert!(folders.any(|folder| std::fs::read(folder.path().join("snap/db")).is_ok_and(|kept| kept == original)));
 }
 
 #[test]

@@ -36,6 +36,7 @@ operations! {
     // The store.
     snapshot_save: store_snapshots::Save::new,
     store_import: store_snapshots::Import::new,
+    store_takeover: store_snapshots::Takeover::new,
     migration_copy: store_migration::FirstCopy::new,
     migration_recopy: store_migration::NewCopy::new,
     cut_over: store_migration::CutOver::new,

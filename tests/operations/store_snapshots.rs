@@ -5,6 +5,7 @@ use std::process::Command;
 use super::driver::{Failpoints, Operation};
 use crate::cluster::{KELSON, START};
 use crate::store::follow::members::{Members, kelson};
+use crate::store::runbooks::{assert_serve, restore_member_folder, shell, with_snapshot};
 
 /// `kelson snapshot save` over an earlier snapshot.
 pub struct Save<'a> {
@@ -95,5 +96,40 @@ impl Operation for Import<'_> {
     fn assert_done(&mut self) {
         self.restored.begin(0);
         assert_eq!(self.restored.client(0).content(), self.saved.store.client(0).content());
+    }
+}
+
+/// A start after the `member` folder was replaced with one that etcdutl has restored.
+pub struct Takeover(Members);
+
+impl Takeover {
+    pub fn new(failpoints: &Failpoints) -> Takeover {
+        let [(variable, folder)] = failpoints.environment();
+        let mut store = Members::kelson(1);
+        store.command.splice(..0, ["env".into(), format!("{variable}={}", folder.display())]);
+        Takeover(with_snapshot(store))
+    }
+}
+
+impl Operation for Takeover {
+    fn prepare(&mut self) {
+        restore_member_folder(&self.0, 0).expect("etcdutl");
+    }
+
+    fn attempt(&mut self) -> bool {
+        self.0.begin(0).ended(START).success()
+    }
+
+    fn assert_intact(&mut self) {
+        assert_serve(&mut self.0, "saved");
+    }
+
+    fn repeat(&mut self) {
+        assert_serve(&mut self.0, "saved");
+    }
+
+    fn assert_done(&mut self) {
+        shell(&self.0, 0, "rm -r member && mv member.bak member");
+        assert_serve(&mut self.0, "later");
     }
 }

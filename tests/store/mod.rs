@@ -12,6 +12,7 @@ mod places;
 mod quota;
 pub mod remedies;
 mod remote;
+pub mod runbooks;
 mod saving;
 mod several;
 mod stopping;

@@ -34,7 +34,7 @@ mod validate;
 mod value;
 
 pub use cluster::{ClusterIdentity, identity, members};
-pub use directory::{EtcdDirectory, EtcdDirectoryError};
+pub use directory::{DirectoryError, EtcdDirectory, EtcdDirectoryError, SharedDirectory, mark_directory};
 pub use flags::{FLAGS, Flag, FlagEffect};
 pub use notify::ready as notify_ready;
 pub use rotation::{RotatingFile, Rotation};

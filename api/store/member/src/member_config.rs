@@ -63,8 +63,7 @@ pub async fn raft_config(settings: &MemberSettings, found: DirectoryState) -> Re
     if settings.unsafe_no_fsync {
         config.max_inflight = TEST_INFLIGHT;
     }
-    config.log_dir =
-        Some(settings.wal_dir.clone().into()).filter(|path: &std::path::PathBuf| !path.as_os_str().is_empty());
+    config.log_dir = settings.wal_path().map(Into::into);
     if settings.is_set("snapshot-count") {
         // As in etcd, 0 is the default.
         config.snapshot_entries = if settings.snapshot_count == 0 { 10_000 } else { settings.snapshot_count };

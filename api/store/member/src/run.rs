@@ -77,7 +77,7 @@ async fn start(
     source: Option<&SourceOptions>,
     ports: &mut Option<Ports>,
 ) -> Result<StartedMember, String> {
-    let found = directory::prepare(settings)?;
+    let found = directory::prepare(settings, source.is_some_and(|etcd| !etcd.is_target())).await?;
     log_directory(settings, found);
     if found == DirectoryState::Empty {
         discovery::complete(settings).await?;
@@ -115,6 +115,7 @@ async fn start(
         let _ = node.shutdown().await;
         return Err(refusal);
     }
+    directory::renew_marker(settings);
     Ok(StartedMember { node, listeners, addresses, options, migration })
 }
 
@@ -215,6 +216,7 @@ async fn close(settings: &MemberSettings, node: &Node, tasks: Tasks) -> Result<(
     // The successor connects to the listeners, and running requests of this member's clients are forwarded to it.
     node.hand_over().await;
     let served = tasks.stop().await.map_err(|error| format!("{error:#}"));
+    directory::renew_marker(settings);
     let closed = match node.shutdown().await {
         // What another member has sent is there at the next start.
         Ok(()) | Err(kelson_raft::Error::Replaced | kelson_raft::Error::Removed) => Ok(()),

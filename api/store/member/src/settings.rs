@@ -1,7 +1,7 @@
 //! All settings of a member, from wherever they came, with etcd's defaults.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use kelson_common::duration::GoDuration;
 
@@ -302,6 +302,11 @@ impl MemberSettings {
     /// The data directory as a path.
     pub fn data_path(&self) -> PathBuf {
         PathBuf::from(&self.data_dir)
+    }
+
+    /// The value of `--wal-dir`, if it is set.
+    pub fn wal_path(&self) -> Option<&Path> {
+        (!self.wal_dir.is_empty()).then(|| Path::new(&self.wal_dir))
     }
 }
 

@@ -98,12 +98,14 @@ async fn ranges(transfer: Transfer, founding: DataImport, folder: &Path) -> Resu
             importer.lease(*lease).map_err(RaftError::from)?;
         }
         founding.finish(importer, at, at)?;
+        kelson_store::mark_directory(&path)?;
         let leases = leases.len() as u64;
         restore::report(&Restored { revision: at, compacted: at, writes, leases, ..Restored::default() }, &path);
         println!(
             "by its keys: they have the revisions and versions that they had there; \
              NOT moved: history before revision {at}, users and roles, alarms"
         );
+        eprintln!("warning: authentication is off in the copy; to keep users and roles, migrate as the user root");
         Ok(())
     })
     .await?

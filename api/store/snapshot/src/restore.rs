@@ -46,6 +46,7 @@ pub fn import(db: &Db, founding: DataImport, bump: u64) -> Result<()> {
     let mut bar = Progress::bytes("restoring", db.size());
     let restored = backup::restore(db, founding, bump, |bytes| bar.set(bytes))?;
     bar.finish();
+    kelson_store::mark_directory(&folder)?;
     report(&restored, &folder);
     Ok(())
 }

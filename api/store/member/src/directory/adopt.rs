@@ -1,51 +1,97 @@
-//! A data directory that `etcdutl snapshot restore` has made, taken over at the first start.
+//! Converts a `member` folder that `etcdutl snapshot restore` has made.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use kelson_common::shell_words::{quote, quote_path};
 use kelson_etcd::backup;
 use kelson_raft::{Config, Data, DataImport};
 use serde_json::Value as Json;
 
+use super::data_sets::{DataSets, LOCK};
 use super::etcd::{EtcdDirectory, MEMBER};
+use super::marker::LINK;
+use super::shared::SharedDirectory;
 use crate::log;
 use crate::settings::MemberSettings;
 
-/// Creates this program's data beside that of the etcd, which stays unchanged. Starts over where an earlier attempt was
-/// interrupted.
+/// Makes the snapshot the current data set. The previous one is set aside only after the conversion has succeeded.
 ///
 /// # Errors
-/// Where the etcd has run: others may have gone on from its data, and an operator has to decide.
-pub fn adopt(settings: &MemberSettings) -> Result<(), String> {
+/// If etcd has run on the folder, or it is unclear which data set is wanted. An operator has to decide then.
+pub fn adopt(settings: &MemberSettings, sets: &mut DataSets, follows_etcd: bool) -> Result<(), String> {
     let data = settings.data_path();
-    let wal_dir = Some(PathBuf::from(&settings.wal_dir)).filter(|path| !path.as_os_str().is_empty());
-    let etcd = EtcdDirectory::open(&data, wal_dir.as_deref()).map_err(|error| {
-        let data = data.display();
-        format!("{data} holds an etcd's data that cannot be used: {error}; `kelson migrate` also moves that of a running etcd")
+    let shown = |path: &Path| Json::from(path.display().to_string());
+    let has_data = sets.has_data() && !data.join("unfinished").exists();
+    let has_link = data.join(LINK).exists();
+    let refusal = |why: String| describe_refusal(&data, has_data, &why);
+
+    // An earlier restore may have left its log in --wal-dir.
+    let wal_dir = settings.wal_path().filter(|_| !data.join("member/wal").exists());
+    let etcd = EtcdDirectory::open(&data, wal_dir).map_err(|error| {
+        refusal(format!(
+            "an etcd's data that cannot be used: {error}; `kelson migrate` also moves that of a running etcd"
+        ))
     })?;
     if etcd.wal.has_run {
-        return Err(format!(
-            "{} holds the data of an etcd that has run: `{}` makes a data directory of it that can be served here",
-            data.display(),
-            migrate_command(settings, &etcd)
-        ));
+        let command = migrate_command(settings, &etcd);
+        return Err(refusal(format!(
+            "the data of an etcd that has run: `{command}` makes a data directory of it that can be served here"
+        )));
     }
-    let shown = |path: &Path| Json::from(path.display().to_string());
+    if has_data && !has_link {
+        if !predates_store(&data) {
+            return Err(refusal("a restored snapshot: to serve it, move everything else out of the directory".into()));
+        }
+        let message =
+            "ignoring a restored snapshot that is older than the data beside it; to serve it, restore it again";
+        log::warn(message, &[("path", shown(&data.join(MEMBER)))]);
+        if let Err(error) = sets.retire_converted() {
+            log::warn("cannot keep etcd from starting on the old snapshot", &[("error", error.to_string().into())]);
+        }
+        return Ok(());
+    }
+    if follows_etcd {
+        return Err(refusal("a restored snapshot: serve it with `kelson store`, or name a new --data-dir".into()));
+    }
+
     log::info("taking over a snapshot that etcdutl has restored", &[("data-dir", shown(&data))]);
+    let (staging, log_dir) = sets.begin_import().map_err(|error| error.to_string())?;
     let mine = etcd.members.iter().find(|member| member.id == etcd.wal.member);
     let config = Config {
         node_id: etcd.wal.member,
         cluster_id: etcd.wal.cluster,
         peer_urls: mine.map(|member| member.peer_urls.clone()).unwrap_or_default(),
         founders: etcd.members.clone(),
-        log_dir: wal_dir,
-        ..Config::new(&settings.name, Data::Dir(data.clone()))
+        log_dir: Some(log_dir),
+        ..Config::new(&settings.name, Data::Dir(staging))
     };
-    let founding = DataImport::begin_beside(config, Some(MEMBER)).map_err(|error| error.to_string())?;
+    let founding = DataImport::begin(config).map_err(|error| error.to_string())?;
     let restored = backup::restore(&etcd.db, founding, 0, |_| {}).map_err(|error| error.to_string())?;
-    let fields = [("revision", Json::from(restored.revision)), ("no-longer-needed", shown(&data.join(MEMBER)))];
+    let converted = sets.commit_import().map_err(|error| error.to_string())?;
+    sets.select().map_err(|error| error.to_string())?;
+    let fields = [("revision", Json::from(restored.revision)), ("no-longer-needed", shown(&converted))];
     log::info("took over a snapshot that etcdutl has restored", &fields);
     Ok(())
+}
+
+/// Earlier releases left the `member` folder in place after converting it, and created the lock file at that time.
+fn predates_store(data: &Path) -> bool {
+    let modified = |name: &str| data.join(name).metadata().and_then(|found| found.modified()).ok();
+    modified("member/snap/db").zip(modified(LOCK)).is_some_and(|(restored, converted)| restored <= converted)
+}
+
+/// `content` describes the `member` folder, and how to use it.
+fn describe_refusal(data: &Path, has_data: bool, content: &str) -> String {
+    let path = data.display();
+    let subfolder = data.join(SharedDirectory::SUBFOLDER);
+    let own = if has_data {
+        format!("move {path}/{MEMBER} away, and delete {path}/{LINK} if it exists")
+    } else if DataSets::new(&subfolder, None).has_data() {
+        format!("set --data-dir={}", subfolder.display())
+    } else {
+        return format!("{path} holds {content}");
+    };
+    format!("{path} holds two data sets. One is Kelson's: to serve it, {own}. The other, in {MEMBER}, is {content}")
 }
 
 /// The command that imports this member. Without the list of members, each would become a cluster of its own.

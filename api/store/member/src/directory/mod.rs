@@ -1,27 +1,47 @@
 //! Checks the data directory before anything is opened in it, and creates it with access for its owner alone.
+//!
+//! etcd keeps all its data in the `member` folder, so its runbooks replace or remove that folder. Kelson keeps its data
+//! beside the folder, and a marker inside. Invariants:
+//!
+//! 1. A member serves the data set that the `member` folder holds or names, or it refuses to start. The exception is a
+//!    folder from etcdutl that an earlier release has converted, or allows deleting: the member warns and goes on.
+//! 2. A start deletes no data set. Putting a `member` folder back brings its data back.
+//! 3. etcd does not start on a directory in which a member has run.
+//! 4. After a crash at any step, the next start has the same result. Files of two data sets are never mixed.
+//! 5. A refused start changes no data set.
 
 mod adopt;
+mod data_sets;
+mod error;
 mod etcd;
+mod marker;
+mod shared;
+#[cfg(test)]
+mod tests;
 
 use std::fs::{DirBuilder, Metadata};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::Path;
 
 use adopt::adopt;
+use data_sets::{CONVERTED_PREFIX, DataSets, LOCK, SET_ASIDE_PREFIX, STAGING, Selection};
+pub use error::DirectoryError;
 use etcd::MEMBER;
 pub use etcd::{EtcdDirectory, EtcdDirectoryError};
 use kelson_common::file::unless_absent;
 use kelson_common::umask;
 use kelson_raft::STORE_ENTRIES;
+use marker::{LINK, Link};
 use serde_json::Value as Json;
+pub use shared::SharedDirectory;
 
-use crate::log;
 use crate::settings::MemberSettings;
 use crate::sockets::plain;
+use crate::{cluster, discovery, log, tls};
 
 /// What this program keeps in a data directory besides [`STORE_ENTRIES`], or a volume has at its top.
 const OTHER_ENTRIES: &[&str] =
-    &["fixtures", "pki", "kubeconfig", "lost+found", MEMBER, kelson_follow::migration::FOLDER];
+    &["fixtures", "pki", "kubeconfig", "lost+found", MEMBER, LINK, STAGING, kelson_follow::migration::FOLDER];
 
 /// How a data directory was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +56,14 @@ pub enum DirectoryState {
 ///
 /// # Errors
 /// Where it cannot be used, or belongs to an etcd that has run.
-pub fn prepare(settings: &MemberSettings) -> Result<DirectoryState, String> {
+pub async fn prepare(settings: &MemberSettings, follows_etcd: bool) -> Result<DirectoryState, String> {
     umask::set_private();
     let path = settings.data_path();
-    let is_known = |name: &str| STORE_ENTRIES.contains(&name) || OTHER_ENTRIES.contains(&name);
+    let is_known = |name: &str| {
+        STORE_ENTRIES.contains(&name)
+            || OTHER_ENTRIES.contains(&name)
+            || [SET_ASIDE_PREFIX, CONVERTED_PREFIX].iter().any(|prefix| name.starts_with(prefix))
+    };
     for name in names(&path)?.iter().filter(|name| !is_known(name.as_str())) {
         let fields = [("filename", Json::from(name.as_str())), ("data-dir", settings.data_dir.as_str().into())];
         log::warn("found invalid file under data directory", &fields);
@@ -54,14 +78,54 @@ pub fn prepare(settings: &MemberSettings) -> Result<DirectoryState, String> {
     }
     let touched = tempfile::tempfile_in(&path);
     touched.map_err(|error| failed("open", plain(&error)))?;
-    // Where the log is, there is a member: the state alone can be made anew from nothing.
-    let log = if settings.wal_dir.is_empty() { path.join("log") } else { settings.wal_dir.clone().into() };
-    let is_member = kelson_raft::has_log(&log) || path.join("state").join("CURRENT").exists();
-    if path.join(MEMBER).exists() && (!is_member || path.join("unfinished").exists()) {
-        adopt(settings)?;
-        return Ok(DirectoryState::Member);
+
+    let mut sets = DataSets::new(&path, settings.wal_path());
+    let incoming = path.join("incoming");
+    if incoming.exists() && !path.join(LOCK).exists() && !sets.has_data() {
+        let incoming = incoming.display();
+        return Err(format!("{incoming} does not belong to a store, and would be deleted: name another --data-dir"));
     }
-    Ok(if is_member && !kelson_raft::has_blank_log(&log) { DirectoryState::Member } else { DirectoryState::Empty })
+    match sets.select().map_err(|error| error.to_string())? {
+        Selection::Ready => {}
+        Selection::Etcd => adopt(settings, &mut sets, follows_etcd)?,
+        Selection::Detached(link) => handle_removed_marker(settings, &mut sets, link).await?,
+    }
+    Ok(if sets.has_data() { DirectoryState::Member } else { DirectoryState::Empty })
+}
+
+/// A missing folder alone is no order to drop the data. The cluster must confirm that it expects a new member here.
+async fn handle_removed_marker(settings: &MemberSettings, sets: &mut DataSets, link: Link) -> Result<(), String> {
+    let refusal = DirectoryError::MarkerRemoved(settings.data_path());
+    if settings.initial_cluster_state != "new" {
+        let mut joining = settings.clone();
+        tls::generate(&mut joining, tls::TlsSide::Peer)?;
+        discovery::complete(&mut joining).await?;
+        let joined = cluster::join(&joining, &tls::dial(&joining)?).await;
+        joined.map_err(|why| format!("{refusal}. It cannot join as a new member: {why}"))?;
+        return sets.set_aside().map_err(|error| error.to_string());
+    }
+    if !link.is_from_etcdutl {
+        return Err(refusal.to_string());
+    }
+    let message = "the restored member folder was removed, but its data is still served; to start without data, empty \
+                   the whole data directory";
+    log::warn(message, &[("data-dir", settings.data_dir.as_str().into())]);
+    sets.unlink().map_err(|error| error.to_string())
+}
+
+/// Renews the marker of a running member. A failure, such as a full disk, does not stop the member.
+pub fn renew_marker(settings: &MemberSettings) {
+    if let Err(error) = DataSets::new(&settings.data_path(), settings.wal_path()).mark(!settings.unsafe_no_fsync) {
+        log::warn("cannot update the marker in the member folder", &[("error", error.to_string().into())]);
+    }
+}
+
+/// Keeps etcd from starting on a newly restored data directory.
+///
+/// # Errors
+/// If the marker cannot be written.
+pub fn mark_directory(path: &Path) -> Result<(), DirectoryError> {
+    DataSets::new(path, None).mark(true)
 }
 
 fn names(path: &Path) -> Result<Vec<String>, String> {
@@ -91,36 +155,4 @@ fn shown(mode: u32) -> String {
     let bits = (0..9).rev().zip("rwxrwxrwx".chars());
     let bits = bits.map(|(bit, letter)| if mode >> bit & 1 == 1 { letter } else { '-' });
     std::iter::once('d').chain(bits).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(path: &Path) -> MemberSettings {
-        MemberSettings { data_dir: path.display().to_string(), ..MemberSettings::initial() }
-    }
-
-    #[test]
-    fn it_is_made_for_its_owner_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("new");
-        assert_eq!(prepare(&at(&path)), Ok(DirectoryState::Empty));
-        assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o700);
-        std::fs::create_dir(path.join("log")).unwrap();
-        std::fs::write(path.join("log/0000000000000001.log"), "").unwrap();
-        assert_eq!(prepare(&at(&path)), Ok(DirectoryState::Empty), "a log without a vote or an entry");
-        std::fs::write(path.join("log/0000000000000001.log"), "x").unwrap();
-        assert_eq!(prepare(&at(&path)), Ok(DirectoryState::Member));
-        assert_eq!(shown(0o40755), "drwxr-xr-x");
-    }
-
-    #[test]
-    fn what_is_no_directory_is_refused() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("file");
-        std::fs::write(&file, "").unwrap();
-        let refused = prepare(&at(&file.join("x"))).unwrap_err();
-        assert!(refused.contains("directory"), "{refused}");
-    }
 }

@@ -17,12 +17,14 @@ pub const MEMBER: &str = "kelson-store";
 /// The pod that runs the tool of etcd's image once.
 pub const RESTORE: &str = "kelson-restore";
 
-/// The ports of [`MEMBER`]. The peers keep theirs in the pod of etcd, so no move changes the list of members.
+/// The ports of [`MEMBER`]. In the pod of etcd, the store listens on both peer ports, so that its peer URL can change
+/// while it runs.
 pub const CLIENT_PORT: u16 = 2479;
 pub const PEER_PORT: u16 = 2480;
 pub const METRICS_PORT: u16 = 2481;
-/// Kelson's data directory is inside of etcd's, which is often a disk of its own.
-pub const DATA_FOLDER: &str = "kelson";
+/// The data directory of [`MEMBER`] is inside of etcd's, which is often a disk of its own. Release 0.3.0 also uses it
+/// in the pod of etcd.
+pub const DATA_FOLDER: &str = kelson_store::SharedDirectory::SUBFOLDER;
 /// Flags that a relay cannot apply. etcd applies them to the relayed connections.
 pub const TLS_FLAGS: [&str; 3] = ["cipher-suites", "tls-max-version", "tls-min-version"];
 
@@ -97,7 +99,7 @@ impl Planner<'_> {
 
         if name == ETCD {
             let expected = data_dir(&original)?;
-            let is_unmoved = present.flag("data-dir") == Some(expected.as_str());
+            let is_unmoved = [Some(expected.as_str()), original.flag("data-dir")].contains(&present.flag("data-dir"));
             ensure!(is_unmoved, "the store's --data-dir was changed: move its data to {expected}, and name that again");
         } else if let Some(emulated) = present.flag("emulated-version").and_then(minor_of) {
             let is_served = emulated <= original.image_minor()?;
@@ -124,12 +126,12 @@ impl Planner<'_> {
             }
         }
 
-        let directory = data_dir(&pod)?;
-        pod.set_flag("data-dir", &directory)?;
+        // The data directory and the advertised URL stay, because etcd's runbooks and kubeadm rely on them.
+        let own = pod.required_flag("listen-peer-urls")?.to_owned();
         set_port(&mut pod, "listen-peer-urls", PEER_PORT)?;
-        set_port(&mut pod, "initial-advertise-peer-urls", PEER_PORT)?;
-        let peer = |member: &Member| Ok(format!("{}={}", member.name, with_port(&member.peer_url, PEER_PORT)?));
-        let peers: Vec<String> = self.members.iter().map(peer).collect::<Result<_>>()?;
+        let both = format!("{own},{}", pod.required_flag("listen-peer-urls")?);
+        pod.set_flag("listen-peer-urls", &both)?;
+        let peers: Vec<_> = self.members.iter().map(|member| format!("{}={}", member.name, member.peer_url)).collect();
         pod.set_flag("initial-cluster", &peers.join(","))?;
         // A member that has lost its data must not found an empty cluster.
         pod.set_flag("initial-cluster-state", "existing")?;
@@ -139,7 +141,13 @@ impl Planner<'_> {
     /// The pod [`MEMBER`].
     pub fn member(&self, direction: Direction) -> Result<StaticPod> {
         let mut store = self.store()?;
-        let own = member_of(&self.original(ETCD)?)?;
+        let etcd = self.original(ETCD)?;
+        let own = member_of(&etcd)?;
+        store.set_flag("data-dir", &data_dir(&etcd)?)?;
+        store.set_flag("listen-peer-urls", etcd.required_flag("listen-peer-urls")?)?;
+        for flag in ["listen-peer-urls", "initial-advertise-peer-urls", "initial-cluster"] {
+            set_port(&mut store, flag, PEER_PORT)?;
+        }
         set_port(&mut store, "listen-client-urls", CLIENT_PORT)?;
         set_port(&mut store, "advertise-client-urls", CLIENT_PORT)?;
         if store.flag("listen-metrics-urls").is_some() {

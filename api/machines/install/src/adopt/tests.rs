@@ -67,13 +67,17 @@ fn the_store_gets_flags_that_it_accepts_and_the_ports_of_etcd() {
     assert_eq!(kelson_store::check_flags(&store.command()[1..]), Ok(Vec::new()));
     assert_eq!(store.flag("advertise-client-urls"), Some("https://[2001:db8::1]:2379"));
     assert_eq!(store.flag("watch-progress-notify-interval"), Some("5s"));
-    assert_eq!(store.host_file("data-dir").unwrap().to_str(), Some("/disk/etcd/kelson"));
+    assert_eq!(store.host_file("data-dir").unwrap().to_str(), Some("/disk/etcd"));
     assert_eq!(adopted[API_SERVER].pod.flag("emulated-version"), Some("1.33"));
 
     let member = plan(&kubeadm(1), |planner| planner.member(Direction::FromEtcd)).unwrap();
     assert!(member.flag("from").unwrap().starts_with("https://[2001:db8::1]:2379,https://[2001:db8::0]:2379"));
     assert_eq!(member.flag("listen-client-urls"), Some("https://[::1]:2479,https://[2001:db8::1]:2479"));
-    assert_eq!(member.flag("initial-cluster"), store.flag("initial-cluster"));
+    assert_eq!(member.flag("initial-cluster").unwrap(), store.flag("initial-cluster").unwrap().replace("2380", "2480"));
+    assert_eq!(member.flag("data-dir"), Some("/var/lib/etcd/kelson"));
+    assert_eq!(member.flag("listen-peer-urls"), Some("https://[2001:db8::1]:2480"));
+    assert_eq!(store.flag("listen-peer-urls"), Some("https://[2001:db8::1]:2380,https://[2001:db8::1]:2480"));
+    assert_eq!(store.flag("initial-advertise-peer-urls"), Some("https://[2001:db8::1]:2380"));
     assert!(member.flag("tls-min-version").is_none() && member.container().ports().is_empty());
 }
 
@@ -108,6 +112,24 @@ fn a_restarted_program_gets_another_manifest() {
         assert_ne!(relayed[name], adopted[name]);
         assert_ne!(leaving[name], original[name]);
     }
+}
+
+#[test]
+fn the_store_of_an_earlier_release_gets_the_data_directory_of_etcd() {
+    let adopted = arrange(&kubeadm(0), Layout::Adopted).unwrap();
+    let mut earlier = adopted.clone();
+    earlier.get_mut(ETCD).unwrap().pod.set_flag("data-dir", "/var/lib/etcd/kelson").unwrap();
+    assert_eq!(arrange(&earlier, Layout::Adopted).unwrap(), adopted);
+}
+
+#[test]
+fn a_directory_that_was_restored_elsewhere_is_used_for_the_way_back() {
+    let mut adopted = arrange(&kubeadm(0), Layout::Adopted).unwrap();
+    let pod = &mut adopted.get_mut(ETCD).unwrap().pod;
+    pod.set_command(pod.command().iter().map(|word| word.replace("/var/lib/etcd", "/var/lib/etcd/new")).collect());
+    let leaving = arrange(&adopted, Layout::Leaving).unwrap();
+    assert_eq!(leaving[ETCD].pod.flag("data-dir"), Some("/var/lib/etcd/new"));
+    assert_eq!(leaving[MEMBER].pod.flag("data-dir"), Some("/var/lib/etcd/new/kelson"));
 }
 
 #[test]

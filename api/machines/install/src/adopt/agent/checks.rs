@@ -134,6 +134,10 @@ pub async fn of_machine(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
     if local.data_dir().exists() {
         findings.push(Blocker(format!("{} is left from an earlier store: move it away", local.data_dir().display())));
     }
+    if kelson_store::SharedDirectory::new(&local.etcd_dir).has_data_at_top() {
+        let path = local.etcd_dir.display();
+        findings.push(Blocker(format!("{path} has files that Kelson's store would use: move all but `member` away")));
+    }
 
     // The kubelet runs each file whose name does not begin with a dot, also a backup copy.
     for entry in fs::read_dir(MANIFESTS)? {

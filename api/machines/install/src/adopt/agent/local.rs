@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use kelson_common::file::{replace_private, sync_parent, unless_absent};
+use kelson_store::SharedDirectory;
 use kelson_wire::kube::RestConfig;
 use kelson_wire::pb::etcdserverpb::{RangeRequest, RangeResponse, StatusResponse};
 use kelson_wire::remote::{ClientTls, RemoteOptions, Transfer};
@@ -69,9 +70,14 @@ impl<'a> LocalMachine<'a> {
         Planner { present: &self.manifests, program: &self.request.program, members: &self.request.members }
     }
 
-    /// The data directory of Kelson's member.
+    /// The data directory of Kelson's member while it runs beside etcd.
     pub fn data_dir(&self) -> PathBuf {
         self.etcd_dir.join(DATA_FOLDER)
+    }
+
+    /// Where etcd's data from before the adoption is kept.
+    pub fn original_etcd_data(&self, started: u64) -> PathBuf {
+        self.etcd_dir.join(format!("member.before-kelson-{started}"))
     }
 
     pub fn work_dir(&self) -> PathBuf {
@@ -83,7 +89,7 @@ impl<'a> LocalMachine<'a> {
             member: self.member.clone(),
             minor: self.manifests[API_SERVER].pod.image_minor()?,
             record: self.record()?,
-            has_data: self.data_dir().exists(),
+            has_data: self.data_dir().exists() || SharedDirectory::new(&self.etcd_dir).has_data_at_top(),
             snapshot: self.work_dir().join(SNAPSHOT),
         })
     }

@@ -3,11 +3,13 @@
 //! | file | content |
 //! |---|---|
 //! | `local` | the manifests, the record, and the connections to the programs of this machine |
+//! | `data` | hands etcd's data directory and peer URL over to the store, and back |
 //! | `pods`, `drain` | stops and starts static pods, and waits for them |
 //! | `migration`, `restore` | both cut-overs; etcd's data directory for the way back |
 //! | `checks`, `resources` | the findings of the report |
 
 mod checks;
+mod data;
 mod drain;
 mod local;
 mod migration;

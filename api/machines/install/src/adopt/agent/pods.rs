@@ -16,6 +16,7 @@ use kelson_wire::kube::{Kubeconfig, RestConfig, Transport};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::data;
 use super::drain::{self, DRAIN_TIME};
 use super::local::{self, LocalMachine, https_url, serving_address};
 use crate::adopt::layout::{
@@ -42,7 +43,17 @@ const QUOTED_LINES: usize = 8;
 pub async fn switch(local: &LocalMachine<'_>, layout: Layout) -> Result<()> {
     let wanted = local.planner().arrange(layout)?;
     local.discard_work()?;
-    let Err(error) = converge(local, &wanted).await else { return Ok(()) };
+    let side_url = with_port(&local.member.peer_url, PEER_PORT)?;
+    // The other members must still reach this one when it frees the port of etcd.
+    if layout == Layout::Leaving && local.request.members.len() > 1 && !local.manifests.contains_key(MEMBER) {
+        data::advertise(local, &side_url).await?;
+    }
+    let error = match (converge(local, &wanted).await, layout) {
+        (Ok(()), Layout::Adopted) => return data::advertise(local, &local.member.peer_url).await,
+        (Ok(()), Layout::Leaving) => return data::advertise(local, &side_url).await,
+        (Ok(()), _) => return Ok(()),
+        (Err(error), _) => error,
+    };
 
     // An interrupted operation may have left programs stopped.
     let mut earlier = local.manifests.clone();
@@ -103,6 +114,7 @@ async fn move_store(local: &LocalMachine<'_>, wanted: &Manifests) -> Result<()> 
     let (host, port) = host_and_port(&local.member.client_url)?;
     await_closed(local, ETCD, host, port).await?;
     stop_member(local).await?;
+    data::place(local, wanted)?;
 
     if etcd.is_active {
         local::activate(&etcd.pod)?;
@@ -116,6 +128,7 @@ async fn move_store(local: &LocalMachine<'_>, wanted: &Manifests) -> Result<()> 
 }
 
 pub async fn stop_etcd(local: &LocalMachine<'_>) -> Result<()> {
+    data::check_single_data_set(local)?;
     let etcd = &local.manifests[ETCD].pod;
     if etcd.runs_kelson() {
         return Ok(());
@@ -133,9 +146,10 @@ pub async fn stop_member(local: &LocalMachine<'_>) -> Result<()> {
     local::remove(MEMBER)?;
     let (host, _) = host_and_port(&local.member.peer_url)?;
     await_closed(local, MEMBER, host, PEER_PORT).await?;
-    let lock = local.data_dir().join("lock");
+    let locks = [local.data_dir().join("lock"), local.etcd_dir.join("lock")];
+    let is_locked = |lock: &PathBuf| File::open(lock).is_ok_and(|file| file.try_lock().is_err());
     let is_unlocked = async || {
-        ensure!(!File::open(&lock).is_ok_and(|file| file.try_lock().is_err()), "Kelson's member does not end");
+        ensure!(!locks.iter().any(is_locked), "Kelson's member does not end");
         Ok(())
     };
     retry(local.request.ready_timeout, is_unlocked).await

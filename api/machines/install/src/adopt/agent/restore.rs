@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use anyhow::{Context, Result, ensure};
 use kelson_common::file::{replace_private, sync_parent, unless_absent};
 use kelson_follow::migration;
+use kelson_store::SharedDirectory;
 
 use super::local::{self, LocalMachine, SNAPSHOT, WORK_FOLDER};
 use super::pods::await_ready;
@@ -49,9 +50,10 @@ pub async fn start_etcd(local: &LocalMachine<'_>, started: u64) -> Result<()> {
     ];
     run_pod(local, &attempt, arguments).await?;
 
+    SharedDirectory::new(&local.etcd_dir).release()?;
     // The first directory is that from before the adoption. A later one is from an attempt that was not committed.
     let current = local.etcd_dir.join(ETCD_DATA);
-    let kept = local.etcd_dir.join(format!("{ETCD_DATA}.before-kelson-{started}"));
+    let kept = local.original_etcd_data(started);
     let aside = if kept.exists() { local.work_dir().join(format!("{attempt}.replaced")) } else { kept };
     unless_absent(fs::rename(&current, aside))?;
     fs::rename(local.work_dir().join(&attempt).join(ETCD_DATA), &current)?;

@@ -14,6 +14,7 @@ use kelson_objects::Object;
 use kelson_process::interval;
 use kelson_process::progress::{self, Progress, during};
 use kelson_wire::kube::timestamp;
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use super::documents::{Resource, ResourceList};
@@ -168,11 +169,12 @@ impl BackupCommand {
         };
         let (document, text) = match self {
             BackupCommand::Fork(fork) => fork.run(clusters).await?,
-            BackupCommand::Backup { name, backup, delete: false } => {
-                (put(name, &format!("backups/{backup}"), json!({})).await?, format!("{name} has the backup {backup}"))
-            }
+            BackupCommand::Backup { name, backup, delete: false } => (
+                put(name, &format_url!("backups/{}", backup), json!({})).await?,
+                format!("{name} has the backup {backup}"),
+            ),
             BackupCommand::Backup { name, backup, delete: true } => {
-                let path = format!("backups/{backup}");
+                let path = format_url!("backups/{}", backup);
                 let found = clusters.call(Method::GET, name, &path, None).await?;
                 clusters.call(Method::DELETE, name, &path, None).await?;
                 (found, format!("the backup {backup} of {name} is deleted"))

@@ -15,6 +15,7 @@ use kelson_kubectl::kubeconfig::SearchPath;
 use kelson_objects::Object;
 use kelson_process::progress::during;
 use kelson_wire::kube::timestamp;
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use super::backup_commands::BackupCommand;
@@ -300,7 +301,7 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
         Command::Simulate(flags) => return simulate::run(clusters, &flags, format).await,
         Command::Cost { month, forecast } => {
             let month = month.unwrap_or_else(|| timestamp::now()[..7].to_owned());
-            let path = format!("/providers/Kelson.Billing/invoices/{month}?forecast={forecast}");
+            let path = format_url!("/providers/Kelson.Billing/invoices/{}?forecast={}", month, forecast);
             let invoice = client.call(Method::GET, &path, None).await?;
             if let Some(last) = invoice.get("advancedUntil").and_then(|time| time.as_str()?.get(..7)) {
                 eprintln!("clusters whose clock is ahead have costs in later months, up to `--month {last}`");
@@ -343,7 +344,7 @@ async fn show(clusters: &Clusters<'_>, name: &str, format: OutputFormat) -> Resu
 async fn list(clusters: &Clusters<'_>, is_of_group: bool, of_root: Vec<Value>, format: OutputFormat) -> Result<()> {
     let client = &clusters.session.client;
     if is_of_group && of_root.is_empty() {
-        client.call(Method::GET, &format!("/resourceGroups/{}", clusters.group), None).await?;
+        client.call(Method::GET, &format_url!("/resourceGroups/{}", clusters.group), None).await?;
     }
     let mut found = if is_of_group { clusters.list().await? } else { client.all_clusters().await? };
     if format == OutputFormat::Table {
@@ -356,7 +357,7 @@ async fn list(clusters: &Clusters<'_>, is_of_group: bool, of_root: Vec<Value>, f
 /// All names are checked before the first cluster is deleted. `of_root`: those that root has deleted.
 async fn delete(clusters: &Clusters<'_>, flags: Delete, of_root: Vec<Value>, format: OutputFormat) -> Result<()> {
     if flags.all && !flags.ignore_not_found && clusters.group != DEFAULT_GROUP {
-        clusters.session.client.call(Method::GET, &format!("/resourceGroups/{}", clusters.group), None).await?;
+        clusters.session.client.call(Method::GET, &format_url!("/resourceGroups/{}", clusters.group), None).await?;
     }
     let mut found = if flags.all { clusters.list().await? } else { Vec::new() };
     for name in &flags.names {

@@ -1,6 +1,7 @@
 //! The API calls for the Nodes that clients create for KWOK.
 
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ListParams};
+use kelson_wire::url::field_equals;
 use serde_json::value::RawValue;
 
 use super::shared::{SimulatorState, contain};
@@ -28,7 +29,7 @@ pub(super) async fn hold_lease(client: &Client, lease: &KwokLease) -> Result<Wri
 
 /// Gives a new agent the pods that the watch had reported before it existed.
 pub(super) async fn list_pods(shared: &SimulatorState, node: &str) -> Result<Written, ApiError> {
-    let params = ListParams { field_selector: format!("spec.nodeName={node}"), ..ListParams::default() };
+    let params = ListParams { field_selector: field_equals("spec.nodeName", node), ..ListParams::default() };
     let listed = shared.client.list::<Box<RawValue>>(&Gvr::PODS, "", &params).await?;
     // The watch has logged the pods that cannot be decoded.
     let pods: Vec<PodUpdate> = listed.items.iter().filter_map(|pod| PodUpdate::decode(pod.get()).ok()).collect();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt;
 use kelson_wire::kube::{Client, Gvr, ListParams};
+use kelson_wire::url::field_equals;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
@@ -69,8 +70,8 @@ impl NodeConnections {
 /// The resources with their field selectors.
 fn watches_of_kubelet(node: &str) -> [(Gvr, String); 5] {
     [
-        (Gvr::PODS, format!("spec.nodeName={node}")),
-        (Gvr::NODES, format!("metadata.name={node}")),
+        (Gvr::PODS, field_equals("spec.nodeName", node)),
+        (Gvr::NODES, field_equals("metadata.name", node)),
         (Gvr::SERVICES, "spec.clusterIP!=None".into()),
         (Gvr::CSI_DRIVERS, String::new()),
         (Gvr::RUNTIME_CLASSES, String::new()),

@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use kelson_objects::meta::Status;
 use kelson_wire::kube::{BoxError, Gvr, Transport};
 use kelson_wire::spdy::{self, Session, Stream};
+use kelson_wire::url::format_url;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
@@ -56,7 +57,7 @@ impl PodConnection {
         container: &str,
     ) -> BoxFuture<'a, Result<PodConnection, AttachError>> {
         let path = Gvr::PODS.path(namespace, pod, "exec");
-        Box::pin(attach(transport, format!("{path}?container={container}&command=kelson-run&stdout=true")))
+        Box::pin(attach(transport, format_url!(path, "?container={}&command=kelson-run&stdout=true", container)))
     }
 }
 

@@ -11,6 +11,7 @@ use http::Method;
 use kelson_commands::region::RegionClient;
 use kelson_managed::cluster::SECRETS_STORE_DRIVER;
 use kelson_nodesim::{InlineDriver, InlineVolume, VolumeFiles};
+use kelson_wire::url::format_url;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -38,7 +39,7 @@ pub async fn mount_secrets(cluster: &Path, pod: &str, pod_uid: &str, volume: &st
     let (namespace, pod) = pod.split_once('/').context("a pod without a namespace")?;
     let body = json!({"namespace": namespace, "pod": pod, "uid": pod_uid, "volume": volume});
     let client = RegionClient::connect(data).await?;
-    let path = format!("/nodes/{}/volumes", uid.display());
+    let path = format_url!("/nodes/{}/volumes", uid.display());
     let response: Response = serde_json::from_value(client.call_root(Method::POST, &path, Some(&body)).await?)?;
     let files = response.files.into_iter().map(|(path, content)| Ok((path, STANDARD.decode(content)?)));
     Ok(MountedSecrets {

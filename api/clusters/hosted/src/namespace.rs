@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use kelson_wire::kube::{ApiError, ApplyOptions, Client, Gvr, Kubeconfig, ListParams, Reflector};
+use kelson_wire::url::label_equals;
 use serde_json::{Value, json};
 
 use crate::views::{SecretView, ServiceView};
@@ -30,7 +31,7 @@ impl HostNamespace {
     /// Follows the objects that have the label of the region.
     pub fn reflector(&self, gvr: Gvr) -> Reflector {
         let (key, value) = names::PART_OF;
-        let params = ListParams { label_selector: format!("{key}={value}"), ..ListParams::default() };
+        let params = ListParams { label_selector: label_equals(key, value), ..ListParams::default() };
         Reflector { client: self.client.clone(), gvr, namespace: self.name.clone(), params }
     }
 

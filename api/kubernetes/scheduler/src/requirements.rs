@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use kelson_objects::coordination::Lease;
 use kelson_objects::json_view;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams};
+use kelson_wire::url::format_url;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
@@ -235,7 +236,7 @@ async fn is_served(client: &Client, gvr: &Gvr) -> Result<bool, ApiError> {
     if gvr.group.is_empty() {
         return Ok(true);
     }
-    match client.get_path::<IgnoredAny>(&format!("/apis/{}", gvr.api_version()), &[]).await {
+    match client.get_path::<IgnoredAny>(&format_url!("/apis/{}/{}", gvr.group, gvr.version), &[]).await {
         Ok(_) | Err(ApiError::Status { code: 403, .. }) => Ok(true),
         Err(ApiError::Status { code: 404, .. }) => Ok(false),
         Err(error) => Err(error),

@@ -12,14 +12,12 @@ use kelson_objects::documents::ApiResourceList;
 use kelson_objects::meta::{ObjectMeta, Status};
 use kelson_objects::{Object, json_object};
 use kelson_wire::kube::{GroupVersion, Transport};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::url::{Escaped, format_url};
 use serde_json::{Value, json};
 
 /// Longest response in bytes, and the longest time of a request.
 const MAX_RESPONSE: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Characters that are escaped in a segment of a path.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':').remove(b'_');
 
 #[json_object]
 pub struct AnyObject {
@@ -51,12 +49,8 @@ impl Applier {
     /// # Errors
     /// It has no name, or its kind is not served.
     pub async fn locate(&mut self, object: &AnyObject) -> Result<Location> {
-        let escaped = |text: &str| utf8_percent_encode(text, SEGMENT).to_string();
-        let GroupVersion { group, version } = GroupVersion::parse(object.api_version().unwrap_or_default());
-        let base = match group {
-            "" => format!("/api/{}", escaped(version)),
-            _ => format!("/apis/{}/{}", escaped(group), escaped(version)),
-        };
+        let api = GroupVersion::parse(object.api_version().unwrap_or_default());
+        let base = api.path();
         if !self.resources.contains_key(&base) {
             let document = self.get(&base).await?.unwrap_or_default();
             self.resources.insert(base.clone(), document.into());
@@ -69,18 +63,19 @@ impl Applier {
         let plural = resource.name();
         let is_namespaced = resource.namespaced();
 
-        let name = escaped(object.metadata().name());
+        let name = object.metadata().name();
         ensure!(!name.is_empty(), "metadata.name must be set");
         let namespace = match object.metadata().namespace() {
-            _ if !is_namespaced => String::new(),
-            "" => "default".into(),
-            namespace => escaped(namespace),
+            _ if !is_namespaced => "",
+            "" => "default",
+            namespace => namespace,
         };
-        let scope = if is_namespaced { format!("/namespaces/{namespace}") } else { String::new() };
-        Ok(Location {
-            key: format!("{group}/{plural}/{namespace}/{name}"),
-            path: format!("{base}{scope}/{plural}/{name}"),
-        })
+        let scope = if is_namespaced { format_url!(base, "/namespaces/{}", namespace) } else { base.clone() };
+        let path = format_url!(scope, "/{}/{}", plural, name);
+        // An invalid name must not enter the inventory, from which it could never be pruned.
+        kelson_wire::url::parse(&path)?;
+        let key = format!("{}/{plural}/{}/{}", api.group, Escaped::Component(namespace), Escaped::Segment(name));
+        Ok(Location { key, path })
     }
 
     /// `None` if there is nothing at the path.

@@ -17,6 +17,7 @@ use kelson_kubectl::manifest::Manifest;
 use kelson_objects::Object;
 use kelson_objects::core::{ConfigMap, ConfigMapList};
 use kelson_wire::kube::Transport;
+use kelson_wire::url::format_url;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
@@ -136,7 +137,8 @@ impl Inventory {
     /// [`Inventory::sync`] for manifests from files.
     pub async fn sync_from(&self, manifests: &[Manifest], origin: &Origin, grace: &mut GracePeriod) -> Result<()> {
         let mut applier = Applier::new(self.transport.clone());
-        let stored = ConfigMap::from(applier.get(&format!("{CONFIG_MAPS}/{}", self.name)).await?.unwrap_or_default());
+        let stored =
+            ConfigMap::from(applier.get(&format_url!(CONFIG_MAPS, "/{}", self.name)).await?.unwrap_or_default());
         let before = entries(&stored);
         let (wanted, refusals) = apply_all(&mut applier, manifests, &before).await;
 
@@ -198,7 +200,7 @@ impl Inventory {
             "metadata": {"name": self.name, "labels": {LABEL: "true"}},
             "data": {"objects": serde_json::to_string(entries)?, "folder": origin.folder_id},
         });
-        applier.apply(&format!("{CONFIG_MAPS}/{}", self.name), &object).await.context("the list of applied objects")
+        applier.apply(&format_url!(CONFIG_MAPS, "/{}", self.name), &object).await.context("the list of applied objects")
     }
 }
 

@@ -6,6 +6,8 @@ use kelson_common::shell_words::quote;
 use kelson_objects::documents::{ApiResourceList, GroupVersion, PartialObjectMetadataList};
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Object, json_object};
+use kelson_wire::kube;
+use kelson_wire::url::format_url;
 
 use crate::apply::{AnyObject, Applier};
 
@@ -100,7 +102,7 @@ async fn find_dependent(applier: &Applier, owner: &ObjectMeta) -> Result<Option<
     let mut scope = String::new();
     match owner.namespace() {
         "" => resources.extend([("/api/v1", "namespaces"), ("/api/v1", "persistentvolumes")]),
-        namespace => scope = format!("/namespaces/{namespace}"),
+        namespace => scope = format_url!("/namespaces/{}", namespace),
     }
 
     let is_owned = |object: &ObjectMeta| object.owner_references().iter().any(|one| one.uid() == owner.uid());
@@ -129,7 +131,9 @@ async fn find_in_namespace(applier: &Applier, namespace: &str) -> Result<Option<
                 plural == CLAIMS
                     || (object.owner_references().is_empty() && !DEFAULTS.contains(&(plural, object.name())))
             };
-            if let Some(found) = find(applier, &format!("{base}/namespaces/{namespace}"), plural, &is_data).await? {
+            if let Some(found) =
+                find(applier, &format_url!(base, "/namespaces/{}", namespace), plural, &is_data).await?
+            {
                 return Ok(Some(found));
             }
         }
@@ -152,7 +156,7 @@ async fn group_paths(applier: &Applier, only: Option<&str>) -> Result<Vec<String
     let served = GroupList::from(applier.get("/apis").await?.unwrap_or_default());
     let groups = served.groups().iter().filter(|group| only.is_none_or(|name| name == group.name()));
     let versions = groups.flat_map(|group| group.versions().iter());
-    Ok(versions.map(|version| format!("/apis/{}", version.group_version())).collect())
+    Ok(versions.map(|version| kube::GroupVersion::parse(version.group_version()).path()).collect())
 }
 
 /// `PLURAL/NAME` of the first object below `scope` that `is_data`, and is not being deleted.
@@ -164,7 +168,7 @@ async fn find(
 ) -> Result<Option<String>> {
     let mut token = String::new();
     loop {
-        let page = applier.get(&format!("{scope}/{plural}?limit={PAGE}&continue={token}")).await?;
+        let page = applier.get(&format_url!(scope, "/{}?limit={}&continue={}", plural, PAGE, token)).await?;
         let page = PartialObjectMetadataList::from(page.unwrap_or_default());
         let found = page.items().iter().map(|item| item.metadata()).find(|one| !is_terminating(one) && is_data(one));
         token = page.metadata().r#continue().into();

@@ -13,6 +13,7 @@ use kelson_common::file::replace_private;
 use kelson_objects::meta::Status;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
+use kelson_wire::url::format_url;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
@@ -87,7 +88,8 @@ impl Claimant {
 
     async fn claim(&self, config: &Kubeconfig) -> Result<NameGrant> {
         let claim = NameClaim { password: self.password()?, address: self.machine.address };
-        let request = http::Request::post(format!("{NODES_PATH}/{}", self.machine.name)).header(IPV6_HEADER, "true");
+        let request =
+            http::Request::post(format_url!(NODES_PATH, "/{}", self.machine.name)).header(IPV6_HEADER, "true");
         let request = request.header(DOMAIN_HEADER, "true").body(Bytes::from(serde_json::to_vec(&claim)?))?;
         let answered = timeout(TIMEOUT, exchange(config, request)).await;
         let (status, body) = answered.context("no server answers; check that most of them run")??;

@@ -11,6 +11,7 @@ use anyhow::{Result, ensure};
 use kelson_common::shell_words::quote_path;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Client, ListParams};
+use kelson_wire::url::label_equals;
 
 use crate::annotations::Annotations;
 use crate::changes::Changes;
@@ -24,7 +25,7 @@ const MAX_REPORTED: usize = 100;
 
 /// Creates and deletes the folders, and reports the deletions.
 pub async fn keep(client: Client, node: String, records: PathBuf, annotations: Annotations) {
-    let selector = ListParams { label_selector: format!("{VOLUME_NODE}={node}"), ..ListParams::default() };
+    let selector = ListParams { label_selector: label_equals(VOLUME_NODE, &node), ..ListParams::default() };
     let volumes = Informer::<VolumeView>::selected(VOLUMES, selector);
     let changes = Changes::default();
     changes.follow(&volumes);

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use http::{Method, Request};
 use kelson_wire::kube::{Https, Kubeconfig};
+use kelson_wire::url::format_url;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use tokio::time::Instant;
 
@@ -79,7 +80,7 @@ impl AdminClient {
     /// If there is no such server, or the others would lose their quorum.
     pub async fn remove(&self, name: &str) -> Result<()> {
         ensure!(is_server_name(name), "there is no server {name}: see `kelson server list`");
-        self.call::<IgnoredAny>(Method::DELETE, &format!("{SERVERS_PATH}/{name}")).await.map(drop)
+        self.call::<IgnoredAny>(Method::DELETE, &format_url!(SERVERS_PATH, "/{}", name)).await.map(drop)
     }
 
     /// Begins a rotation unless it is under way, and waits for its end. `report` gets each new state.
@@ -87,7 +88,7 @@ impl AdminClient {
     /// # Errors
     /// If it is refused, or has not ended within `timeout`. The servers continue it then.
     pub async fn rotate(&self, kind: RotationKind, timeout: Duration, report: impl Fn(&RotationStatus)) -> Result<()> {
-        self.call::<IgnoredAny>(Method::POST, &format!("{ROTATION_PATH}/{}", kind.name())).await?;
+        self.call::<IgnoredAny>(Method::POST, &format_url!(ROTATION_PATH, "/{}", kind.name())).await?;
         self.until_rotated(kind, timeout, report).await
     }
 

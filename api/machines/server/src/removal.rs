@@ -8,6 +8,7 @@ use kelson_common::failpoint;
 use kelson_node::{delete_entries, delete_unmounted, is_mount_or_link};
 use kelson_raft::STORE_ENTRIES;
 use kelson_wire::kube::{Https, Kubeconfig};
+use kelson_wire::url::format_url;
 use serde::de::IgnoredAny;
 
 use crate::admin::AdminClient;
@@ -38,7 +39,7 @@ impl DataDir {
         for other in others.into_iter().filter(|server| server.ready) {
             let config = Kubeconfig { server: other.url, ..Kubeconfig::load(&self.admin_kubeconfig())? };
             let https = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
-            let request = Request::delete(format!("{SERVERS_PATH}/{name}")).body(Bytes::new())?;
+            let request = Request::delete(format_url!(SERVERS_PATH, "/{}", name)).body(Bytes::new())?;
             match protocol::call::<IgnoredAny>(&https, request).await {
                 Ok(_) => return Ok(true),
                 Err(error) => failure = error,

@@ -13,6 +13,7 @@ use kelson_objects::core::Node as KubeNode;
 use kelson_raft::{Member, Node};
 use kelson_wire::kube::Gvr;
 use kelson_wire::store::ListOptions;
+use kelson_wire::url::format_url;
 use tokio::time::timeout;
 
 use crate::backup::BackupHandle;
@@ -132,7 +133,7 @@ impl VersionMove<'_> {
         // API servers may be only one minor version apart.
         let served = fetch_version(&server, SERVED_PATH).await?;
         ensure!(served.minor >= present.minor, "it still serves {served}: restart it");
-        protocol::get(&server, &format!("{KUBERNETES_PATH}/{wanted}")).await
+        protocol::get(&server, &format_url!(KUBERNETES_PATH, "/{}", wanted)).await
     }
 
     async fn check_kubelets(&self, wanted: KubernetesVersion) -> Result<()> {

@@ -12,6 +12,7 @@ use kelson_common::file::replace_private;
 use kelson_node::credentials::{create_node_token, delete_node_tokens};
 use kelson_objects::core::Pod;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
+use kelson_wire::url::field_equals;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -175,7 +176,7 @@ impl Machines {
         unless_absent(client.delete(&Gvr::SECRETS, NAMESPACE, &format!("machine-{name}"), &now).await)?;
         delete_node_tokens(client, name).await?;
         unless_absent(client.delete(&Gvr::NODES, "", name, &now).await)?;
-        let on_node = ListParams { field_selector: format!("spec.nodeName={name}"), ..ListParams::default() };
+        let on_node = ListParams { field_selector: field_equals("spec.nodeName", name), ..ListParams::default() };
         for pod in client.list::<Pod>(&Gvr::PODS, "", &on_node).await?.items {
             let metadata = pod.metadata();
             unless_absent(client.delete(&Gvr::PODS, metadata.namespace(), metadata.name(), &now).await)?;

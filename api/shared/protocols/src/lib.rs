@@ -23,5 +23,6 @@ pub mod store;
 #[cfg(any(test, feature = "testing"))]
 pub mod store_suite;
 mod tls_connector;
+pub mod url;
 
 pub use kelson_common::{prometheus, tls};

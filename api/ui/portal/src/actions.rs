@@ -8,6 +8,7 @@ use kelson_objects::Object;
 use kelson_objects::core::Node;
 use kelson_objects::meta::DeleteOptions;
 use kelson_wire::kube::{ApiError, timestamp};
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use crate::access::Right;
@@ -185,7 +186,7 @@ async fn evict(subject: &Subject<'_>) -> Result<(), Failure> {
     // Collected first: a stream of borrowing closures is not `Send`.
     let evictions: Vec<_> = rows
         .map(|(row, _)| {
-            let path = format!("{root}/namespaces/{}/pods/{}/eviction", row.namespace, row.name);
+            let path = format_url!(root, "/namespaces/{}/pods/{}/eviction", row.namespace, row.name);
             async move {
                 let metadata = json!({"name": row.name, "namespace": row.namespace});
                 let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata});

@@ -7,8 +7,8 @@ use http::{Method, header};
 use http_body_util::BodyExt;
 use kelson_objects::meta::{Status, StatusCause};
 use kelson_objects::{List, Object, json_view};
-use kelson_wire::kube::{ApiError, Body, FailureCause, LabelSelector, Transport};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::kube::{ApiError, Body, FailureCause, Transport};
+use kelson_wire::url::Escaped;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -20,16 +20,9 @@ pub const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io,applicatio
 /// Largest response that is read whole, in bytes. Longer lists are read in pages.
 const MAX_RESPONSE: usize = 64 << 20;
 
-const COMPONENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
-
-/// Escapes text for one path segment or query value.
+/// Escapes text for a link to a page of the portal. Paths of APIs are built with `format_url`.
 pub fn escape(text: &str) -> String {
-    utf8_percent_encode(text, COMPONENT).to_string()
-}
-
-/// A selector as the value of the parameter `labelSelector`, escaped.
-pub fn escape_selector(selector: &LabelSelector) -> String {
-    escape(&selector.to_query())
+    Escaped::Component(text).to_string()
 }
 
 /// Why a write failed.
@@ -110,7 +103,7 @@ impl Api {
     async fn call(&self, method: Method, path: &str, accept: &str, media_type: &str, body: Bytes) -> Outcome {
         let mut request = http::Request::builder()
             .method(method)
-            .uri(path)
+            .uri(kelson_wire::url::parse(path)?)
             .header(header::ACCEPT, accept)
             .header(header::USER_AGENT, "kelson-portal");
         if !media_type.is_empty() {

@@ -4,6 +4,7 @@ use futures_util::future::try_join_all;
 use kelson_objects::json_view;
 use kelson_objects::policy::PodDisruptionBudgetStatus;
 use kelson_wire::kube::{ApiError, LabelSelector, ObjectMeta};
+use kelson_wire::url::{field_equals, format_url};
 use maud::{Markup, html};
 use serde::Deserialize;
 
@@ -102,7 +103,7 @@ pub async fn of_nodes(api: &Api, nodes: &[String]) -> Result<Vec<Blocker>, ApiEr
         return Ok(Vec::new());
     }
     let pods = nodes.iter().take(MAX_NODES).map(|node| async move {
-        let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", escape(node));
+        let path = format_url!("/api/v1/pods?fieldSelector={}", field_equals("spec.nodeName", node));
         api.get::<List<Object>>(&path).await.map(|list| (node, list.items))
     });
     let mut blockers = Vec::new();

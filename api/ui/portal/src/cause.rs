@@ -2,9 +2,10 @@
 
 use kelson_objects::core::{ContainerStatus, Event, EventList, Node, Pod};
 use kelson_wire::kube::{ApiError, timestamp};
+use kelson_wire::url::{field_equals, format_url};
 
 use crate::any_object::{AnyObject, Condition};
-use crate::api::{Api, escape};
+use crate::api::Api;
 use crate::time;
 
 /// The cause of a trouble.
@@ -145,9 +146,9 @@ fn of_node(node: &AnyObject) -> Cause {
 /// The newest warning about an object. Why a claim is not bound is a normal event.
 async fn last_event(api: &Api, object: &AnyObject) -> Option<String> {
     let kind = if object.kind() == "PersistentVolumeClaim" { "" } else { ",type=Warning" };
-    let selector = escape(&format!("involvedObject.uid={}{kind}", object.metadata().uid()));
+    let selector = field_equals("involvedObject.uid", object.metadata().uid()) + kind;
     let namespace = Some(object.metadata().namespace()).filter(|name| !name.is_empty()).unwrap_or("default");
-    let path = format!("/api/v1/namespaces/{}/events?limit=100&fieldSelector={selector}", escape(namespace));
+    let path = format_url!("/api/v1/namespaces/{}/events?limit=100&fieldSelector={}", namespace, selector);
 
     let events: EventList = api.get(&path).await.ok()?;
     let at = |event: &&Event| event.last_timestamp().and_then(timestamp::parse);

@@ -1,10 +1,11 @@
 //! Client of the Log Analytics API.
 
 use http::Method;
+use kelson_wire::url::format_url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::api::{Api, JSON, escape};
+use crate::api::{Api, JSON};
 use crate::reply::Failure;
 
 /// Stands for all clusters where the API wants the name of a workspace.
@@ -38,7 +39,7 @@ struct Response {
 pub async fn run(api: &Api, cluster: &str, query: &str, span: &str) -> Result<LogTable, Failure> {
     let body = if span.is_empty() { json!({"query": query}) } else { json!({"query": query, "timespan": span}) };
     let workspace = if cluster.is_empty() { ALL } else { cluster };
-    let path = format!("/v1/workspaces/{}/query", escape(workspace));
+    let path = format_url!("/v1/workspaces/{}/query", workspace);
     let answer = api.send(Method::POST, &path, JSON, &body).await?;
     let answer: Response = serde_json::from_value(answer).map_err(|error| Failure::Invalid(error.to_string()))?;
     Ok(answer.tables.into_iter().next().unwrap_or_default())

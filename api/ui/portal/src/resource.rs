@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kelson_objects::json_view;
 use kelson_wire::kube::ApiError;
+use kelson_wire::url::format_url;
 use serde::Deserialize;
 
 use crate::api::{Api, escape};
@@ -40,20 +41,20 @@ impl Resource {
     /// API path of the collection; an empty namespace means all of them.
     pub fn collection(&self, namespace: &str) -> String {
         let root = if self.group.is_empty() {
-            format!("/api/{}", self.version)
+            format_url!("/api/{}", self.version)
         } else {
-            format!("/apis/{}/{}", self.group, self.version)
+            format_url!("/apis/{}/{}", self.group, self.version)
         };
         if self.namespaced && !namespace.is_empty() {
-            format!("{root}/namespaces/{}/{}", escape(namespace), self.plural)
+            format_url!(root, "/namespaces/{}/{}", namespace, self.plural)
         } else {
-            format!("{root}/{}", self.plural)
+            format_url!(root, "/{}", self.plural)
         }
     }
 
     /// API path of one object.
     pub fn object(&self, namespace: &str, name: &str) -> String {
-        format!("{}/{}", self.collection(namespace), escape(name))
+        format_url!(self.collection(namespace), "/{}", name)
     }
 
     /// Name in addresses of the portal: `apps/v1/deployments`.

@@ -4,9 +4,9 @@ use kelson_common::sort;
 use kelson_objects::apps::{ReplicaSet, ReplicaSetList};
 use kelson_objects::core::{Container, PodTemplateSpec};
 use kelson_objects::meta::ObjectMeta;
+use kelson_wire::url::format_url;
 
 use crate::any_object::AnyObject;
-use crate::api::escape_selector;
 use crate::reply::Failure;
 use crate::subject::Subject;
 use crate::time;
@@ -42,8 +42,8 @@ pub async fn list(subject: &Subject<'_>) -> Result<Vec<Revision>, Failure> {
     else {
         return Ok(Vec::new());
     };
-    let selector = escape_selector(&subject.pod_selector().unwrap_or_default());
-    let path = format!("{}?limit=500&labelSelector={selector}", resource.collection(subject.namespace));
+    let selector = subject.pod_selector().unwrap_or_default().to_query();
+    let path = format_url!(resource.collection(subject.namespace), "?limit=500&labelSelector={}", selector);
     let list: ReplicaSetList = subject.request.account.api.get(&path).await?;
 
     let uid = subject.object.metadata().uid();

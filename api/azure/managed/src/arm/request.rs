@@ -5,7 +5,8 @@ use std::pin::Pin;
 use bytes::Bytes;
 use http::{HeaderMap, Method};
 use kelson_objects::Object;
-use percent_encoding::{CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use kelson_wire::url::Escaped;
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::error::{ArmError, ArmResult};
@@ -208,7 +209,7 @@ impl Reply {
 
         if items.len() > top {
             items.truncate(top);
-            let encode = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+            let encode = |text: &String| Escaped::Component(text).to_string();
             let path: Vec<String> = request.segments.iter().map(encode).collect();
             let kept = request.query.iter().filter(|(name, _)| !name.eq_ignore_ascii_case("$skiptoken"));
             let query: String = kept.map(|(name, value)| format!("{name}={}&", encode(value))).collect();
@@ -260,7 +261,7 @@ impl Reply {
 
     /// Where the client polls for the end of what its request began.
     pub(super) fn polled_at(self, region: &Region, path: &str) -> Reply {
-        self.with_link("azure-asyncoperation", region, &utf8_percent_encode(path, CONTROLS).to_string()).with_retry()
+        self.with_link("azure-asyncoperation", region, path).with_retry()
     }
 
     /// Where the result of a request is.
@@ -270,7 +271,7 @@ impl Reply {
 
     /// Adds a header with the URL of a path in the region.
     fn with_link(self, name: &'static str, region: &Region, path: &str) -> Reply {
-        self.with_header(name, format!("{}{path}?api-version=2026-06-01", region.config.url))
+        self.with_header(name, format!("{}{}?api-version=2026-06-01", region.config.url, Escaped::Path(path)))
     }
 
     pub(super) fn with_header(mut self, name: &'static str, value: String) -> Reply {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use kelson_wire::kube::{ApiError, Gvr};
+use kelson_wire::url::field_equals;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::time::Instant;
@@ -76,7 +77,7 @@ impl<C: Stored> Removal<C> {
 
     async fn drain(&self, departure: &Departure) -> ClusterResult<()> {
         let name = &departure.name;
-        let selector = format!("spec.nodeName={name}");
+        let selector = field_equals("spec.nodeName", name);
         let is_planned = |pod: &Pod| departure.pods.iter().any(|planned| planned.metadata.uid == pod.metadata.uid);
         let uid = self.cluster(&departure.pool)?.uid().to_owned();
         let instant = || Instant::now() + self.fleet.clock_offset(&uid);

@@ -11,6 +11,7 @@ use kelson_objects::core;
 use kelson_wire::kube::{
     ApiError, BoxError, Client, Gvr, Https, Kubeconfig, ListParams, ObjectMeta, PatchKind, Transport,
 };
+use kelson_wire::url::field_equals;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -302,7 +303,7 @@ impl Kubernetes {
     }
 
     async fn pods_on(&self, node: &str) -> ClusterResult<Vec<Pod>> {
-        let params = ListParams { field_selector: format!("spec.nodeName={node}"), ..ListParams::default() };
+        let params = ListParams { field_selector: field_equals("spec.nodeName", node), ..ListParams::default() };
         Ok(self.client.list::<Pod>(&Gvr::PODS, "", &params).await.map_err(failed)?.items)
     }
 

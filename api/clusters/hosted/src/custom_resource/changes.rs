@@ -9,6 +9,7 @@ use kelson_commands::region::{ClusterFile, Precondition, plain_version};
 use kelson_common::duration::GoDuration;
 use kelson_objects::azure::ManagedClusterProperties;
 use kelson_objects::{Object, json_object};
+use kelson_wire::url::format_url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -126,7 +127,7 @@ impl<'a> DesiredCluster<'a> {
         if self.resource.spec.pools.is_empty() {
             return None;
         }
-        let path = |name: &str| format!("{}/agentPools/{name}", self.resource.cluster_path());
+        let path = |name: &str| format_url!(self.resource.cluster_path(), "/agentPools/{}", name);
         let profiles = self.document.properties().agent_pool_profiles().iter();
         for (desired, profile) in self.fields.pools().iter().zip(profiles) {
             let name = &desired.name;

@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use kelson_commands::region::{PoolEntry, Tier};
 use kelson_common::duration::GoDuration;
 use kelson_wire::kube::{Gvr, Keyed, ObjectMeta, timestamp};
+use kelson_wire::url::format_url;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -128,7 +129,11 @@ impl HostedCluster {
     }
 
     pub fn cluster_path(&self) -> String {
-        format!("/resourceGroups/{GROUP}/providers/Microsoft.ContainerService/managedClusters/{}", self.cluster_name())
+        format_url!(
+            "/resourceGroups/{}/providers/Microsoft.ContainerService/managedClusters/{}",
+            GROUP,
+            self.cluster_name()
+        )
     }
 
     pub fn creator_tag(&self) -> String {

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kelson_wire::kube::{Cache, Delta, Gvr, ListParams, Reflector};
+use kelson_wire::url::field_equals;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -32,7 +33,8 @@ impl Directory {
 
     /// Follows the host until it is dropped.
     pub async fn run(self: Arc<Self>) {
-        let params = ListParams { field_selector: format!("metadata.name={}", names::LEASE), ..ListParams::default() };
+        let params =
+            ListParams { field_selector: field_equals("metadata.name", names::LEASE), ..ListParams::default() };
         let lease = Reflector { params, ..self.namespace.reflector(Gvr::LEASES) };
         tokio::join!(
             self.namespace.reflector(Gvr::PODS).run(self.pods.clone(), drop),

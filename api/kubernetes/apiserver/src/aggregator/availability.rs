@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::Request;
 use http::request::Builder;
 use kelson_wire::kube::full;
+use kelson_wire::url::format_url;
 use serde_json::Value;
 
 use super::api::RemoteDocument;
@@ -94,7 +95,7 @@ enum Failure {
 
 /// Requests the APIResourceList, which every API server has.
 async fn discover(cluster: &ClusterState, api: &AggregatedApi, server: &Server) -> Result<Value, Failure> {
-    let path = format!("/apis/{}/{}", api.group, api.version);
+    let path = format_url!("/apis/{}/{}", api.group, api.version);
     let request = discovery_request(&path).body(full("")).map_err(|error| Failure::NoResponse(error.to_string()))?;
     let url = server.url(&path.parse().unwrap_or_default());
     let response = cluster.outbound.fetch(server, request, CHECK_TIMEOUT).await;

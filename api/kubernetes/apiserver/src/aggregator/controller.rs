@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use http::Method;
 use kelson_generic::metrics::Metric;
 use kelson_wire::kube::{Transport, timestamp};
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 use tokio::sync::watch::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
@@ -208,7 +209,7 @@ async fn put_status(client: &Arc<dyn Transport>, object: &Value, status: Value) 
     changed["status"] = status;
     let name = metadata_text(object, "name");
     // After a conflict the next round tries again.
-    if let Err(error) = send(client, Method::PUT, &format!("{PATH}/{name}/status"), &changed).await {
+    if let Err(error) = send(client, Method::PUT, &format_url!(PATH, "/{}/status", name), &changed).await {
         tracing::warn!(%error, name, "the status of an APIService could not be written");
     }
 }

@@ -8,7 +8,7 @@ use http::{Response, StatusCode};
 use http_body_util::BodyExt;
 use kelson_schema::features::{self, Feature};
 use kelson_wire::kube::{Body, full};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::url::Escaped;
 
 use super::{AggregatedApi, Aggregator, ApiBackend, resource_metrics};
 use crate::User;
@@ -20,8 +20,6 @@ use crate::subresources::proxy::remove_hop_by_hop;
 
 /// Maximum duration until the server begins its response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Bytes of extra keys that header names cannot contain.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 /// Start of the headers that name the user.
 const REMOTE: &str = "x-remote-";
 
@@ -53,7 +51,7 @@ fn headers(user: &User, client: &HeaderMap) -> Option<HeaderMap> {
         add("x-remote-uid", &user.uid)?;
     }
     for (key, values) in &user.extra {
-        let key = utf8_percent_encode(&key.to_lowercase(), ESCAPED).to_string();
+        let key = Escaped::Component(&key.to_lowercase()).to_string();
         for value in values {
             add(&format!("x-remote-extra-{key}"), value)?;
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::{Request, StatusCode, header};
 use kelson_wire::kube::full;
+use kelson_wire::url::format_url;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
@@ -56,7 +57,7 @@ pub(super) async fn fetch(
 
 /// The paths of one API, and the definitions that they need.
 fn select(mut document: Value, api: &AggregatedApi) -> Content {
-    let root = format!("/apis/{}/{}", api.group, api.version);
+    let root = format_url!("/apis/{}/{}", api.group, api.version);
     let is_own = |path: &str| path.strip_prefix(&root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
     let mut take = |name: &str| match document.get_mut(name).map(Value::take) {
         Some(Value::Object(members)) => members,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use kelson_wire::kube::{Body, BoxError, Transport};
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use super::priorities;
@@ -105,7 +106,8 @@ pub(super) async fn sync(state: &Arc<ServerState>, catalog: &Catalog, known: &[A
         }
         let has = |text: &str| memchr::memmem::find(&entry.labels(), text.as_bytes()).is_some();
         if has(MANAGED) && (removal == Removal::All || removal == Removal::Custom && !has("onstart")) {
-            failed = deliver(client, Method::DELETE, &format!("{PATH}/{}", entry.name()), &json!({})).await.or(failed);
+            failed =
+                deliver(client, Method::DELETE, &format_url!(PATH, "/{}", entry.name()), &json!({})).await.or(failed);
         }
     }
     for object in wanted.into_values() {

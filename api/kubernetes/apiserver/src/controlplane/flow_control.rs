@@ -8,6 +8,7 @@ use http::{Method, Request, header};
 use kelson_common::strconv::parse_bool;
 use kelson_generic::flow::ADJUSTMENT_INTERVAL;
 use kelson_wire::kube::timestamp;
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -199,7 +200,7 @@ fn revised(object: &Value, default: &Value) -> Option<Value> {
 /// Sends a request for the object that `body` names. The next round repeats one that fails.
 async fn send(server: &Arc<ServerState>, method: Method, served: &Served, body: &Value, rest: &str) {
     let media = if method == Method::PATCH { "application/apply-patch+yaml" } else { "application/json" };
-    let path = format!("/apis/{FLOW_CONTROL_GROUP}/v1/{}/{}{rest}", served.resource.plural, name(body));
+    let path = format_url!("/apis/{}/v1/{}/{}", FLOW_CONTROL_GROUP, served.resource.plural, name(body)) + rest;
     let request = Request::builder().method(method).uri(&path).header(header::CONTENT_TYPE, media);
     if let Ok(request) = request.body(Bytes::from(body.to_string()))
         && let Ok(response) = local::loopback(server).call(request).await

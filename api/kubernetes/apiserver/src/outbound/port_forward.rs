@@ -6,6 +6,7 @@ use http::{Request, StatusCode};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
 use kelson_wire::spdy::{self, Session, Stream as SpdyStream};
+use kelson_wire::url::format_url;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 use super::error::ConnectError;
@@ -29,7 +30,7 @@ pub(super) async fn open(
         // Problems show as the end of the stream.
         let _ = driver.with_upgrades().await;
     });
-    let request = Request::post(format!("/portForward/{namespace}/{name}"))
+    let request = Request::post(format_url!("/portForward/{}/{}", namespace, name))
         .header(HOST, host)
         .header(CONNECTION, "Upgrade")
         .header(UPGRADE, spdy::PROTOCOL)

@@ -20,6 +20,7 @@ use futures_util::future::BoxFuture;
 use http::Request;
 use kelson_objects::core::{Container, Pod, Service};
 use kelson_wire::kube::full;
+use kelson_wire::url::{Escaped, format_url};
 use serde::Deserialize;
 
 use super::client::Outbound;
@@ -155,8 +156,9 @@ impl Outbound {
         for ((host, port), names) in by_address {
             let kubelet = kubelets.server(names.first()?, host, port);
             for chunk in names.chunks(NODES_PER_QUERY) {
-                let request =
-                    Request::get(format!("/simulation/{namespace}/{}", chunk.join(","))).body(full("")).ok()?;
+                let nodes: Vec<_> = chunk.iter().map(|name| Escaped::Segment(name).to_string()).collect();
+                let path = format_url!("/simulation/{}/", namespace) + nodes.join(",").as_str();
+                let request = Request::get(path).body(full("")).ok()?;
                 let response = self.fetch(&kubelet, request, TIMEOUT).await.ok()?;
                 if !response.status().is_success() {
                     return None;

@@ -11,6 +11,7 @@ use kelson_generic::admission::WebhookCredentials;
 use kelson_generic::egress::Network;
 use kelson_generic::webhook::Credentials;
 use kelson_wire::kube::full;
+use kelson_wire::url::format_url;
 use serde_json::Value;
 
 use super::endpoint::identity;
@@ -99,7 +100,7 @@ impl Outbound {
         review: impl Into<Bytes>,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let uri = format!("{}?timeout={}", target.path, GoDuration::from(timeout));
+        let uri = format_url!(target.path, "?timeout={}", GoDuration::from(timeout));
         let mut request = Request::post(&uri)
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json, */*")

@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, full};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::url::format_url;
 use serde_json::Value;
 
 use crate::object::{list_at, text_at};
@@ -35,7 +35,7 @@ pub(crate) async fn get(request: &ApiRequest<'_>) -> Answer {
     if request.query.flag("insecureSkipTLSVerifyBackend") {
         kubelet.trust = Trust::Any;
     }
-    let path = format!("/containerLogs/{}/{}/{container}{options}", target.namespace, target.name);
+    let path = format_url!("/containerLogs/{}/{}/{}", target.namespace, target.name, container) + options.as_str();
     let fetch = Request::get(path).body(full("")).map_err(StatusError::internal)?;
     let answer = request.cluster.outbound.send(&kubelet, fetch, RESPONSE_TIMEOUT).await;
     let answer = answer.map_err(StatusError::internal)?;
@@ -127,7 +127,7 @@ fn options(request: &ApiRequest<'_>) -> ApiResult<String> {
         if kelson_wire::kube::timestamp::parse(since).is_none() {
             return Err(StatusError::bad_request(format!("parsing time {since:?}: not an RFC 3339 time (sinceTime)")));
         }
-        pairs.push(format!("sinceTime={}", utf8_percent_encode(since, NON_ALPHANUMERIC)));
+        pairs.push(format_url!("sinceTime={}", since));
     }
     Ok(if pairs.is_empty() { String::new() } else { format!("?{}", pairs.join("&")) })
 }

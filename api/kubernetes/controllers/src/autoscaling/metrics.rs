@@ -5,6 +5,7 @@ use kelson_objects::{Object, core, json_view};
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::pod_requests::is_pod_level_resource;
 use kelson_wire::kube::{Client, Gvr, LabelSelector, quantity, quota};
+use kelson_wire::url::format_url;
 use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -12,6 +13,7 @@ use serde::de::DeserializeOwned;
 use super::replicas::{Sample, Samples};
 use crate::view::{MetricIdentifier, seconds};
 
+const CUSTOM_API: &str = "/apis/custom.metrics.k8s.io/v1beta2";
 /// Window of custom metrics that have none, in seconds.
 const DEFAULT_WINDOW: i64 = 60;
 
@@ -89,13 +91,13 @@ impl MetricsClient<'_> {
     /// # Errors
     /// Returns a message if there are no metrics.
     pub(super) async fn resource(&self, selector: &str, resource: &str, container: &str) -> Result<Samples, String> {
-        let path = format!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", self.namespace);
+        let path = format_url!("/apis/metrics.k8s.io/v1beta1/namespaces/{}/pods", self.namespace);
         let pods: Vec<PodMetrics> = self.items("resource", &path, &[("labelSelector", selector)]).await?;
         Ok(resource_samples(&pods, resource, container))
     }
 
     async fn custom(&self, path: &str, selector: &str, metric: &MetricIdentifier) -> Result<Vec<CustomMetric>, String> {
-        let path = format!("/apis/custom.metrics.k8s.io/v1beta2/{path}/{}", metric.name);
+        let path = format_url!(path, "/{}", metric.name);
         let metric_selector = selector_of(metric);
         let query = [("labelSelector", selector), ("metricLabelSelector", metric_selector.as_str())];
         self.items("custom", &path, &query).await
@@ -106,7 +108,7 @@ impl MetricsClient<'_> {
     /// # Errors
     /// Returns a message if there are no metrics.
     pub(super) async fn pods(&self, selector: &str, metric: &MetricIdentifier) -> Result<Samples, String> {
-        let path = format!("namespaces/{}/pods/*", self.namespace);
+        let path = format_url!(CUSTOM_API, "/namespaces/{}/pods/*", self.namespace);
         let items = self.custom(&path, selector, metric).await?;
         let sample = |item: CustomMetric| {
             let window = item.window_seconds.unwrap_or(DEFAULT_WINDOW);
@@ -124,8 +126,8 @@ impl MetricsClient<'_> {
         let separator = if gvr.group.is_empty() { "" } else { "." };
         let resource = format!("{}{separator}{}", gvr.resource, gvr.group);
         let path = match gvr.namespaced {
-            true => format!("namespaces/{}/{resource}/{name}", self.namespace),
-            false => format!("{resource}/{name}"),
+            true => format_url!(CUSTOM_API, "/namespaces/{}/{}/{}", self.namespace, resource, name),
+            false => format_url!(CUSTOM_API, "/{}/{}", resource, name),
         };
         let items = self.custom(&path, "", metric).await?;
         let value = items.first().and_then(|item| quantity::millis(&item.value));
@@ -137,7 +139,7 @@ impl MetricsClient<'_> {
     /// # Errors
     /// Returns a message if there are no metrics.
     pub(super) async fn external(&self, metric: &MetricIdentifier) -> Result<i64, String> {
-        let path = format!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{}/{}", self.namespace, metric.name);
+        let path = format_url!("/apis/external.metrics.k8s.io/v1beta1/namespaces/{}/{}", self.namespace, metric.name);
         let items: Vec<CustomMetric> =
             self.items("external", &path, &[("labelSelector", &selector_of(metric))]).await?;
         Ok(items.iter().filter_map(|item| quantity::millis(&item.value)).fold(0, i64::saturating_add))

@@ -14,6 +14,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::{Body, BoxError, PatchKind, Transport, full};
+use kelson_wire::url::{decode_segment, field_equals, format_url};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
 use serde_json::value::{RawValue, to_raw_value};
@@ -125,7 +126,8 @@ impl LeastPrivilege {
 
     /// Lists one object in the name of the manager. The inner error is the response to pass on.
     async fn find(&self, parts: &Parts, target: &Target<'_>) -> Result<Result<Value, Response<Body>>, BoxError> {
-        let path = format!("{}?fieldSelector=metadata.name%3D{}", target.collection, target.name);
+        let name = decode_segment(target.name);
+        let path = format_url!(target.collection, "?fieldSelector={}", field_equals("metadata.name", &name));
         let response = self.manager.call(request(parts, Method::GET, &path, Bytes::new())?).await?;
         let list = match decode(response).await? {
             Ok(list) => AnyList::from(list),
@@ -133,7 +135,7 @@ impl LeastPrivilege {
         };
         let Some(mut object) = list.items().first().filter(|item| item.is_present()).cloned() else {
             let plural = target.resource.rsplit('/').next().unwrap_or_default();
-            let message = format!("{plural} {:?} not found", target.name);
+            let message = format!("{plural} {name:?} not found");
             let status = json!({"code": 404, "reason": "NotFound", "message": message});
             return respond(StatusCode::NOT_FOUND, &status).map(Err);
         };
@@ -149,7 +151,7 @@ impl LeastPrivilege {
         let version = PatchMetadata::of(&metadata).resource_version();
         if target.is_whole_object() {
             self.recent.follow(&target.resource);
-            let recent = self.recent.get(&target.resource, target.namespace, target.name);
+            let recent = self.recent.get(&target.resource, target.namespace, &decode_segment(target.name));
             if let Some(recent) =
                 recent.filter(|one| version.is_none_or(|text| text.parse() == Ok(one.resource_version)))
             {

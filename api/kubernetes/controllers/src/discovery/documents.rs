@@ -9,6 +9,7 @@ use kelson_common::sort;
 use kelson_objects::json_view;
 use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr};
+use kelson_wire::url::format_url;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::de::DeserializeOwned;
@@ -71,7 +72,7 @@ pub(super) async fn read_all(client: &Client) -> Result<ApiResources, String> {
     }
     let requests = group_versions.into_iter().map(|(group, version)| async move {
         let group_version = format!("{group}/{version}");
-        let list = read::<ResourceList>(client, &format!("/apis/{group_version}")).await;
+        let list = read::<ResourceList>(client, &format_url!("/apis/{}/{}", group, version)).await;
         let listed = list.and_then(|list| resources(&group, &version, list));
         (group_version, listed)
     });

@@ -11,6 +11,7 @@ use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::OwnerReference;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, FailureCause, GroupVersion, Gvr, Keyed, ListParams, ObjectMeta, PatchKind};
+use kelson_wire::url::field_equals;
 use parking_lot::{Mutex, RwLock};
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::IgnoredAny;
@@ -257,8 +258,7 @@ impl GarbageCollector {
     async fn is_listed(&self, gvr: &Gvr, namespace: &str, owner: &OwnerReference) -> Result<bool, Error> {
         let definition = format!("{}.{}", gvr.resource, gvr.group);
         let is_undefined = || self.deleted_definitions.lock().iter().any(|deleted| **deleted == *definition);
-        let name = owner.name.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
-        let params = ListParams { field_selector: format!("metadata.name={name}"), ..ListParams::default() };
+        let params = ListParams { field_selector: field_equals("metadata.name", &owner.name), ..ListParams::default() };
         match self.context.client.list::<PartialObject>(gvr, namespace, &params).await {
             Ok(list) => Ok(list.items.iter().any(|found| *found.metadata.uid == *owner.uid)),
             Err(error) if error.is_not_found() && is_undefined() => Ok(false),

@@ -11,8 +11,8 @@ use kelson_objects::Object;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_objects::documents::{ApiResource, ApiResourceList, PartialObjectMetadata};
 use kelson_objects::meta::Status;
-use kelson_wire::kube::{Client, Transport};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::kube::{Client, GroupVersion, Transport};
+use kelson_wire::url::format_url;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -25,8 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Longest response, in bytes.
 const MAX_RESPONSE: usize = 16 << 20;
-/// Characters that are escaped in a segment of a path.
-const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b':').remove(b'_');
 
 /// Applies objects. Those without a namespace go to `default`.
 ///
@@ -82,11 +80,7 @@ impl Applier {
 
     /// The path of an object; `None` if its kind is not served.
     async fn path(&mut self, object: &PartialObjectMetadata) -> Result<Option<String>> {
-        let escaped = |text: &str| utf8_percent_encode(text, SEGMENT).to_string();
-        let base = match object.api_version().split_once('/') {
-            Some((group, version)) => format!("/apis/{}/{}", escaped(group), escaped(version)),
-            None => format!("/api/{}", escaped(object.api_version())),
-        };
+        let base = GroupVersion::parse(object.api_version()).path();
         if self.resource(&base, object).is_none() {
             match self.client.get_path(&base, &[]).await {
                 Err(error) if error.is_not_found() => return Ok(None),
@@ -94,11 +88,11 @@ impl Applier {
             };
         }
         let Some(resource) = self.resource(&base, object) else { return Ok(None) };
-        let given = |text: &str| (!text.is_empty()).then(|| escaped(text));
+        let given = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let name = given(object.metadata().name()).context("metadata.name must be set")?;
         let namespace = given(object.metadata().namespace()).unwrap_or("default".into());
-        let scope = if resource.namespaced() { format!("/namespaces/{namespace}") } else { String::new() };
-        Ok(Some(format!("{base}{scope}/{}/{name}", resource.name())))
+        let scope = if resource.namespaced() { format_url!(base, "/namespaces/{}", namespace) } else { base.clone() };
+        Ok(Some(format_url!(scope, "/{}/{}", resource.name(), name)))
     }
 
     fn resource(&self, base: &str, object: &PartialObjectMetadata) -> Option<&ApiResource> {
@@ -108,7 +102,7 @@ impl Applier {
 
     /// Returns the message of a refusal.
     async fn send(&self, path: &str, object: &PartialObjectMetadata) -> Result<Option<String>> {
-        let request = Request::patch(format!("{path}?{QUERY}"))
+        let request = Request::patch(kelson_wire::url::parse(format!("{path}?{QUERY}"))?)
             .header(header::CONTENT_TYPE, "application/apply-patch+yaml")
             .header(header::ACCEPT, "application/json")
             .body(object.json().to_string().into())?;

@@ -8,6 +8,7 @@ use futures_util::FutureExt;
 use kelson_objects::documents::ApiResourceList;
 use kelson_wire::clock::Instant;
 use kelson_wire::kube::{ApiError, Cache, Client, Gvr, OwnerReference, Reflector};
+use kelson_wire::url::format_url;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use serde::de::IgnoredAny;
@@ -136,7 +137,8 @@ async fn probe(client: &Client, api_version: &str, kind: &str) -> Result<Gvr, Un
     if !is_name(version) || !(group.is_empty() || is_name(group)) {
         return Err(Unreadable::Missing);
     }
-    let base = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+    let base =
+        if group.is_empty() { format_url!("/api/{}", version) } else { format_url!("/apis/{}/{}", group, version) };
     let failed = |error: ApiError| match error.is_not_found() {
         true => Unreadable::Missing,
         false => Unreadable::Failed(error.to_string()),
@@ -145,7 +147,7 @@ async fn probe(client: &Client, api_version: &str, kind: &str) -> Result<Gvr, Un
     let found = served.resources().iter().find(|resource| resource.kind() == kind && is_name(resource.name()));
     let (resource, namespaced) = found.map(|one| (one.name(), one.namespaced())).ok_or(Unreadable::Missing)?;
 
-    match client.get_path::<IgnoredAny>(&format!("{base}/{resource}"), &[("limit", "1")]).await {
+    match client.get_path::<IgnoredAny>(&format_url!(base, "/{}", resource), &[("limit", "1")]).await {
         Ok(_) => {
             let [group, version, resource, kind] = [group, version, resource, kind].map(intern);
             Ok(Gvr { group, version, resource, kind, namespaced })

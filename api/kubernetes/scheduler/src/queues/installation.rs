@@ -4,7 +4,8 @@
 
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
-use kelson_wire::kube::{ApiError, Client};
+use kelson_wire::kube::{ApiError, Client, GroupVersion};
+use kelson_wire::url::format_url;
 use serde_json::Value;
 
 /// The CustomResourceDefinitions, PriorityClasses and permissions of the plugin `Queues`, as YAML.
@@ -52,7 +53,8 @@ async fn conflicts(client: &Client, manifest: &Value) -> Result<bool, ApiError> 
         _ => return Ok(false),
     };
 
-    let path = format!("/apis/{}/{resource}/{}", object.api_version(), object.metadata().name());
+    let path =
+        format_url!(GroupVersion::parse(object.api_version()).path(), "/{}/{}", resource, object.metadata().name());
     match client.get_path::<Value>(&path, &[]).await {
         Ok(installed) if is_of_earlier_release(&installed) => Ok(false),
         Ok(installed) => {

@@ -7,7 +7,7 @@ use futures_util::future::{join, join_all};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::{Body, Https, RestConfig, Transport};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use super::{Content, Part, objects, settings};
@@ -79,10 +79,11 @@ async fn list(https: &Https, name: &str, path: &str, select: fn(&Value) -> Value
         let mut items = Vec::new();
         let mut next = String::new();
         for _ in 0..MAX_PAGES {
-            let page = parse(&get(https, &format!("{path}?limit={PAGE_SIZE}&continue={next}"), Page::Json).await?)?;
+            let page =
+                parse(&get(https, &format_url!(path, "?limit={}&continue={}", PAGE_SIZE, next), Page::Json).await?)?;
             items.extend(page.get("items").and_then(Value::as_array).into_iter().flatten().map(select));
             let token = page.pointer("/metadata/continue").and_then(Value::as_str).unwrap_or_default();
-            next = utf8_percent_encode(token, NON_ALPHANUMERIC).to_string();
+            next = token.to_owned();
             if next.is_empty() {
                 break;
             }

@@ -8,6 +8,7 @@ use kelson_clusters::cluster::kubernetes::{Kubernetes, Refused};
 use kelson_objects::core::{Node, Pod};
 use kelson_server::cordon::{self, CORDONS_PATH};
 use kelson_wire::kube::{Gvr, ListParams, PatchKind};
+use kelson_wire::url::{field_equals, format_url};
 use serde::de::IgnoredAny;
 
 use crate::remote::cluster::{ClusterApi, retry};
@@ -15,7 +16,7 @@ use crate::remote::cluster::{ClusterApi, retry};
 /// Cordons a node unless it is cordoned, or ends a cordon that an upgrade has set.
 pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result<()> {
     let method = if is_wanted { Method::PUT } else { Method::DELETE };
-    if api.call_if_served::<IgnoredAny>(method, &format!("{CORDONS_PATH}/{name}")).await?.is_some() {
+    if api.call_if_served::<IgnoredAny>(method, &format_url!(CORDONS_PATH, "/{}", name)).await?.is_some() {
         return Ok(());
     }
 
@@ -30,7 +31,7 @@ pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result
 
 /// The pods of a node that have not ended.
 pub async fn pods_on(api: &ClusterApi, node: &str) -> Result<Vec<Pod>> {
-    let field_selector = format!("spec.nodeName={node},status.phase!=Succeeded,status.phase!=Failed");
+    let field_selector = field_equals("spec.nodeName", node) + ",status.phase!=Succeeded,status.phase!=Failed";
     Ok(api.client.list(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?.items)
 }
 

@@ -26,6 +26,7 @@ use kelson_kubectl::kubeconfig::SearchPath;
 use kelson_process::progress::during;
 use kelson_process::{client, output};
 use kelson_server::{ClusterStatus, DataDir};
+use kelson_wire::url::format_url;
 
 use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, retry};
 use crate::remote::machine::{ClusterLock, check_distinct};
@@ -101,7 +102,7 @@ async fn connect(options: &UpgradeOptions, dir: &DataDir) -> Result<(ClusterApi,
 
 /// Lets the servers check the move. Those of earlier releases do so only when it is made.
 async fn check_move(api: &ClusterApi, version: Release) -> Result<()> {
-    api.call_if_served::<String>(Method::GET, &format!("{MOVE_CHECK_PATH}/{version}")).await.map(drop)
+    api.call_if_served::<String>(Method::GET, &format_url!(MOVE_CHECK_PATH, "/{}", version)).await.map(drop)
 }
 
 impl ClusterUpgrade {
@@ -208,7 +209,7 @@ impl ClusterUpgrade {
                 retry(API_PATIENCE, async || check_move(&self.api, version).await).await?;
                 self.back_up().await?;
             }
-            let path = format!("{KUBERNETES_PATH}/{version}");
+            let path = format_url!(KUBERNETES_PATH, "/{}", version);
             let record = retry(API_PATIENCE, async || self.api.post::<()>(&path).await);
             step("cluster", &format!("moving to Kubernetes {version}"), record).await?;
             self.move_to = None;

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 use kelson_objects::core::Pod;
 use kelson_objects::json_object;
+use kelson_wire::url::{Escaped, format_url, is_segment};
 
 use super::drain::pods_on;
 use crate::remote::cluster::ClusterApi;
@@ -58,12 +59,15 @@ impl Workloads {
 fn controller_path(pod: &Pod) -> Option<String> {
     let owner = pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))?;
     let has_replicas = ["ReplicaSet", "StatefulSet"].contains(&owner.kind());
-    has_replicas.then(|| format!("{}/{}s/{}", pod.metadata().namespace(), owner.kind().to_lowercase(), owner.name()))
+    let namespace = Escaped::Segment(pod.metadata().namespace());
+    // An owner reference can have a name that no object can have.
+    (has_replicas && is_segment(owner.name()))
+        .then(|| format_url!(namespace, "/{}s/{}", owner.kind().to_lowercase(), owner.name()))
 }
 
 /// One that is gone wants no replicas.
 async fn read(api: &ClusterApi, path: &str) -> Result<Workload> {
-    match api.client.get_path(&format!("/apis/apps/v1/namespaces/{path}"), &[]).await {
+    match api.client.get_path(&["/apis/apps/v1/namespaces/", path].concat(), &[]).await {
         Err(error) if error.is_not_found() => Ok(Workload::default()),
         answered => Ok(answered?),
     }

@@ -10,6 +10,7 @@ use anyhow::Result;
 use futures_util::future::join_all;
 use kelson_objects::core::Pod;
 use kelson_wire::kube::{Gvr, Kubeconfig, PatchKind, timestamp};
+use kelson_wire::url::field_equals;
 use prost::Message;
 use serde::Deserialize;
 use serde_json::json;
@@ -82,7 +83,7 @@ async fn announce(layout: &NodeLayout, name: &str) -> Result<Vec<Pod>> {
     });
     let patch = json!({"status": {"conditions": [condition]}});
     client.patch_status(&Gvr::NODES, "", name, PatchKind::Strategic, &patch).await?;
-    let selector = format!("spec.nodeName={name}");
+    let selector = field_equals("spec.nodeName", name);
     Ok(client.get_path::<PodList>("/api/v1/pods", &[("fieldSelector", &selector)]).await?.items)
 }
 

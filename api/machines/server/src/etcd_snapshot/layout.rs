@@ -2,6 +2,7 @@
 
 use kelson_generic::storage::{GroupResource, ResourceKeys};
 use kelson_schema::resources::{self, BuiltinResource};
+use kelson_wire::url::format_url;
 
 pub const REGISTRY: &str = "/registry/";
 /// Every cluster has this key.
@@ -49,8 +50,8 @@ pub fn resource_keys() -> ResourceKeys {
 /// The paths at which an API server can serve a built-in resource. None for a custom one.
 pub fn api_paths(resource: GroupResource<'_>) -> Vec<String> {
     let path = |builtin: &BuiltinResource| match builtin.ty.group() {
-        "" => format!("/api/{}/{}", builtin.ty.version(), builtin.plural),
-        group => format!("/apis/{group}/{}/{}", builtin.ty.version(), builtin.plural),
+        "" => format_url!("/api/{}/{}", builtin.ty.version(), builtin.plural),
+        group => format_url!("/apis/{}/{}/{}", group, builtin.ty.version(), builtin.plural),
     };
     resources::builtin().iter().filter(|builtin| name_of(builtin) == resource).map(path).collect()
 }

@@ -8,15 +8,12 @@ use futures_util::future::BoxFuture;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_objects::json_view;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::failure_cause::FailureCause;
 use super::transport::{Body, BoxError, Transport};
 use crate::clock::activity::Busy;
-
-/// Characters that need no escape in a query value.
-const QUERY: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+use crate::url::{self, Escaped, InvalidUrl, push_segment};
 
 /// Media type of what is sent and asked for.
 const JSON: &str = "application/json";
@@ -109,24 +106,34 @@ impl Gvr {
     }
 
     /// Path of the collection, or of one object, or of its subresource. An empty namespace means all of them.
+    ///
+    /// All parts are escaped. If one cannot be a [segment](Escaped::Segment), requests for the path fail unsent.
     pub fn path(&self, namespace: &str, name: &str, subresource: &str) -> String {
         let parts = [self.group, self.version, namespace, self.resource, name, subresource];
         let mut path =
             String::with_capacity("/apis///namespaces////".len() + parts.map(str::len).iter().sum::<usize>());
         if self.group.is_empty() {
-            path.extend(["/api/", self.version]);
+            path.push_str("/api");
         } else {
-            path.extend(["/apis/", self.group, "/", self.version]);
+            path.push_str("/apis");
+            push_segment(&mut path, self.group);
         }
+        push_segment(&mut path, self.version);
         if self.namespaced && !namespace.is_empty() {
-            path.push_str("/namespaces/");
-            path.push_str(namespace);
+            path.push_str("/namespaces");
+            push_segment(&mut path, namespace);
         }
-        for segment in [self.resource, name, subresource] {
-            if !segment.is_empty() {
-                path.push('/');
-                path.push_str(segment);
-            }
+        push_segment(&mut path, self.resource);
+        // A subresource must not take the place of a missing name.
+        if !name.is_empty() || !subresource.is_empty() {
+            push_segment(&mut path, name);
+        }
+        // The subresource `proxy` is followed by a path.
+        for segment in subresource.split_terminator('/') {
+            push_segment(&mut path, segment);
+        }
+        if subresource.ends_with('/') {
+            path.push('/');
         }
         path
     }
@@ -201,6 +208,17 @@ pub enum ApiError {
     /// The response was not what the caller's type expects.
     #[error("unexpected response: {0}")]
     Decode(#[from] serde_json::Error),
+}
+
+impl From<InvalidUrl> for ApiError {
+    fn from(error: InvalidUrl) -> ApiError {
+        match error {
+            InvalidUrl::Name(_) => {
+                ApiError::Status { code: 400, reason: "BadRequest".into(), message: error.to_string() }
+            }
+            InvalidUrl::Syntax(error) => ApiError::Transport(error.into()),
+        }
+    }
 }
 
 impl ApiError {
@@ -527,7 +545,7 @@ impl Client {
     ) -> Result<Request<Bytes>, ApiError> {
         let mut request = Request::builder()
             .method(method)
-            .uri(path)
+            .uri(url::parse(path)?)
             .header(header::ACCEPT, http::HeaderValue::from_static(accept))
             .header(header::USER_AGENT, self.user_agent.clone());
         if !media_type.is_empty() {
@@ -624,7 +642,7 @@ fn with_query(mut path: String, params: &ListParams, extra: &[(&str, &str)]) -> 
         path.push(separator);
         path.push_str(name);
         path.push('=');
-        path.extend(utf8_percent_encode(value, QUERY));
+        path.push_str(&Escaped::Component(value).to_string());
         separator = '&';
     }
     path
@@ -641,6 +659,15 @@ mod tests {
             assert_eq!(name_of(text.as_bytes()).unwrap(), "a-1", "{text}");
         }
         assert!(name_of(b"<html>").is_err());
+    }
+
+    #[test]
+    fn a_name_cannot_address_another_object_or_a_subresource() {
+        assert_eq!(Gvr::PODS.path("a b", "c?d#", "status"), "/api/v1/namespaces/a%20b/pods/c%3Fd%23/status");
+        for (namespace, name, subresource) in [("a", "b/log", ""), ("a/secrets", "b", ""), ("a", "", "status")] {
+            let refusal = url::parse(Gvr::PODS.path(namespace, name, subresource)).unwrap_err();
+            assert_eq!(ApiError::from(refusal).code(), 400);
+        }
     }
 
     #[test]

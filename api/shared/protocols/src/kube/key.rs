@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::url::format_url;
+
 /// Key of an object in a cache or a work queue: `namespace/name`, or `name` for a cluster-scoped object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ObjectKey<'a> {
@@ -39,6 +41,14 @@ impl<'a> GroupVersion<'a> {
     pub fn parse(api_version: &'a str) -> GroupVersion<'a> {
         let (group, version) = split(api_version);
         GroupVersion { group, version }
+    }
+
+    /// The path below which this version is served: `/apis/apps/v1`, or `/api/v1`.
+    pub fn path(&self) -> String {
+        match self.group {
+            "" => format_url!("/api/{}", self.version),
+            group => format_url!("/apis/{}/{}", group, self.version),
+        }
     }
 }
 

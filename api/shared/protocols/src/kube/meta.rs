@@ -8,6 +8,8 @@ use std::sync::Arc;
 use kelson_objects::json_view;
 use serde::Serialize;
 
+use crate::url::{Escaped, label_equals};
+
 /// Labels or annotations.
 pub type StringMap = BTreeMap<String, String>;
 
@@ -101,15 +103,15 @@ pub struct LabelSelectorRequirement {
 impl LabelSelector {
     /// The form of the parameter `labelSelector`: `app=web,tier in (a,b),!old`.
     pub fn to_query(&self) -> String {
-        let labels = self.match_labels.iter().map(|(key, value)| format!("{key}={value}"));
+        let labels = self.match_labels.iter().map(|(key, value)| label_equals(key, value));
         let expressions = self.match_expressions.iter().map(|one| {
-            let key = &one.key;
-            let values = one.values.join(",");
+            let key = Escaped::Label(&one.key);
+            let values = one.values.iter().map(|value| Escaped::Label(value).to_string()).collect::<Vec<_>>().join(",");
             match one.operator.as_str() {
                 "In" => format!("{key} in ({values})"),
                 "NotIn" => format!("{key} notin ({values})"),
                 "DoesNotExist" => format!("!{key}"),
-                _ => key.clone(),
+                _ => key.to_string(),
             }
         });
         labels.chain(expressions).collect::<Vec<_>>().join(",")

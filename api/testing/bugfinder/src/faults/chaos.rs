@@ -14,8 +14,9 @@ use kelson_kube::User;
 use kelson_kube::interceptor::{ApiFailure, InterceptedRequest, Interceptor};
 use kelson_wire::kube::full;
 use kelson_wire::store::{Store, StoreError};
+use kelson_wire::url::format_url;
 use parking_lot::Mutex;
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use percent_encoding::percent_decode_str;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -94,12 +95,12 @@ impl Command {
         let request = match self {
             Command::List => Request::get(PATH),
             Command::Add { plan, lifetime } => {
-                let rules = utf8_percent_encode(&format!("{plan:#}"), NON_ALPHANUMERIC).to_string();
-                let seconds = lifetime.map(|lifetime| format!("&seconds={}", lifetime.as_secs()));
-                Request::post(format!("{PATH}?rules={rules}{}", seconds.unwrap_or_default()))
+                let path = format_url!(PATH, "?rules={}", format!("{plan:#}"));
+                let seconds = lifetime.map(|lifetime| format_url!("&seconds={}", lifetime.as_secs()));
+                Request::post(path + seconds.as_deref().unwrap_or_default())
             }
             Command::Clear { ids } => {
-                let pairs: Vec<String> = ids.iter().map(|id| format!("id={id}")).collect();
+                let pairs: Vec<String> = ids.iter().map(|id| format_url!("id={}", id)).collect();
                 Request::delete(format!("{PATH}?{}", pairs.join("&")))
             }
         };

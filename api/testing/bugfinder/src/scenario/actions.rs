@@ -7,6 +7,7 @@ use kelson_objects::documents::ApiGroupList;
 use kelson_objects::meta::{Condition, ObjectMeta};
 use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::{Client, Gvr};
+use kelson_wire::url::format_url;
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
@@ -101,7 +102,7 @@ impl ObjectClient {
         versions.retain(|(_, version)| wanted_version.is_none_or(|wanted| wanted == *version));
 
         for (group, version) in versions {
-            let path = if group.is_empty() { "/api/v1".into() } else { format!("/apis/{group}/{version}") };
+            let path = if group.is_empty() { "/api/v1".into() } else { format_url!("/apis/{}/{}", group, version) };
             // An aggregated API may have no server.
             let Ok(list) = self.client.get_path::<ResourceList>(&path, &[]).await else { continue };
             if let Some(found) = list.resources().iter().find(is_wanted) {

@@ -10,6 +10,7 @@ use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::meta::ObjectMeta;
 use kelson_objects::{List, Object, json_object};
 use kelson_wire::kube::Client;
+use kelson_wire::url::format_url;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -42,7 +43,7 @@ pub(super) async fn replace(manifests: &mut Vec<Manifest>, client: &Client) -> R
             let definition = CustomResourceDefinition::of(&manifest.object);
             definition.kind() == "CustomResourceDefinition" && definition.spec().group() == group
         };
-        let served = client.get_path::<IgnoredAny>(&format!("/apis/{group}"), &[]).await;
+        let served = client.get_path::<IgnoredAny>(&format_url!("/apis/{}", group), &[]).await;
         if served.is_err_and(|error| error.is_not_found()) && !manifests.iter().any(defines) {
             manifests.retain(|manifest| group_of(&manifest.object) != group);
         }

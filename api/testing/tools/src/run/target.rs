@@ -11,6 +11,7 @@ use kelson_objects::core::{Container, Pod};
 use kelson_objects::meta::ObjectMeta;
 use kelson_process::client;
 use kelson_wire::kube::{Client, Gvr, ListParams, RestConfig, Transport};
+use kelson_wire::url::label_equals;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const STATEFUL_SETS: Gvr = Gvr { resource: "statefulsets", kind: "StatefulSet", ..Gvr::DEPLOYMENTS };
@@ -134,7 +135,7 @@ impl<'a> Target<'a> {
         // All four kinds have the fields that are read here.
         let workload: Deployment = self.client.get(gvr, self.namespace, name).await?;
         let metadata = workload.metadata();
-        let labels = workload.spec().selector().match_labels().iter().map(|(key, value)| format!("{key}={value}"));
+        let labels = workload.spec().selector().match_labels().iter().map(|(key, value)| label_equals(key, value));
         let params = ListParams { label_selector: labels.collect::<Vec<_>>().join(","), ..ListParams::default() };
 
         let mut owner = metadata.uid().to_owned();

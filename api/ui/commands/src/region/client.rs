@@ -12,6 +12,7 @@ use kelson_common::shell_words::quote;
 use kelson_objects::Object;
 use kelson_objects::azure::{OperationStatusResult, TokenResponse};
 use kelson_wire::kube::{Https, Kubeconfig, Transport};
+use kelson_wire::url::format_url;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, timeout};
@@ -124,8 +125,11 @@ async fn log_in(connection: &Connection, authority: &[u8]) -> Result<Option<Arc<
         ..Kubeconfig::default()
     };
     let anonymous = Https::new(&config).map_err(anyhow::Error::from_boxed)?;
-    let form =
-        format!("grant_type=client_credentials&client_id={}&client_secret={}", connection.client_id, connection.secret);
+    let form = format_url!(
+        "grant_type=client_credentials&client_id={}&client_secret={}",
+        connection.client_id,
+        connection.secret
+    );
     let request = Request::post("/adfs/oauth2/token")
         .header("content-type", "application/x-www-form-urlencoded")
         .body(form.into())?;
@@ -194,7 +198,7 @@ impl RegionClient {
         body: Option<&Value>,
         precondition: &Precondition,
     ) -> Result<Value> {
-        let path = format!("/subscriptions/{}{path}", self.connection.subscription);
+        let path = self.in_subscription(path);
         Ok(self.exchange(method, &path, body, precondition).await?.accepted()?.body)
     }
 
@@ -203,7 +207,7 @@ impl RegionClient {
     /// # Errors
     /// What the region refuses it with, or why the operation failed.
     pub async fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value> {
-        let path = format!("/subscriptions/{}{path}", self.connection.subscription);
+        let path = self.in_subscription(path);
         let response = self.send(method, &path, body).await?;
         if let Some(operation) = response.operation {
             let mut pause = POLL.0;
@@ -225,7 +229,7 @@ impl RegionClient {
     /// # Errors
     /// What else the region refuses it with.
     pub async fn find(&self, path: &str) -> Result<Option<Value>> {
-        let response = self.read(&format!("/subscriptions/{}{path}", self.connection.subscription)).await?;
+        let response = self.read(&self.in_subscription(path)).await?;
         Ok(if response.status == 404 { None } else { Some(response.accepted()?.body) })
     }
 
@@ -260,6 +264,8 @@ impl RegionClient {
             return self.exchange(Method::GET, path, None, &Precondition::Any).await;
         }
 
+        // Waiting does not help with an invalid name.
+        kelson_wire::url::parse(path)?;
         let deadline = Instant::now() + FAILOVER_TIMEOUT;
         loop {
             let attempt = timeout(READ_TIMEOUT, self.exchange(Method::GET, path, None, &Precondition::Any)).await;
@@ -283,7 +289,10 @@ impl RegionClient {
         body: Option<&Value>,
         precondition: &Precondition,
     ) -> Result<Response> {
-        let request = Request::builder().method(method).uri(path).header("content-type", "application/json");
+        let request = Request::builder()
+            .method(method)
+            .uri(kelson_wire::url::parse(path)?)
+            .header("content-type", "application/json");
         let request = match precondition {
             Precondition::Any => request,
             Precondition::Absent => request.header("if-none-match", "*"),
@@ -297,6 +306,10 @@ impl RegionClient {
         }
         self.renew().await?;
         send(&self.transport(), request).await
+    }
+
+    fn in_subscription(&self, path: &str) -> String {
+        format_url!("/subscriptions/{}", self.connection.subscription) + path
     }
 
     fn transport(&self) -> Arc<Https> {

@@ -20,6 +20,7 @@ use kelson_kubectl::wait_for_default_namespace;
 use kelson_objects::Object;
 use kelson_objects::azure::CredentialResults;
 use kelson_wire::kube::{Client, Gvr, Https, Kubeconfig, ListParams, timestamp};
+use kelson_wire::url::format_url;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
@@ -49,7 +50,7 @@ pub struct ClusterAccess(Arc<Https>);
 
 impl Clusters<'_> {
     pub(super) fn path(&self, name: &str) -> String {
-        format!("/resourceGroups/{}/providers/Microsoft.ContainerService/managedClusters/{name}", self.group)
+        format_url!("/resourceGroups/{}/providers/Microsoft.ContainerService/managedClusters/{}", self.group, name)
     }
 
     /// `kelson cluster` with these arguments, for a message about this group.
@@ -152,7 +153,7 @@ impl Clusters<'_> {
     /// Creates the resource group if there is none, and refuses the name of an existing cluster.
     pub(super) async fn prepare_creation(&self, name: &str, location: &Value) -> Result<()> {
         let client = &self.session.client;
-        let group = format!("/resourceGroups/{}", self.group);
+        let group = format_url!("/resourceGroups/{}", self.group);
         if client.find(&group).await?.is_none() {
             let created = client.call(Method::PUT, &group, Some(&json!({"location": location}))).await;
             // Another command may have created it meanwhile, in another location.
@@ -180,7 +181,7 @@ impl Clusters<'_> {
             (Some(pool), _) => bail!("{name} has no pool {pool}; name one with --nodepool: {}", pools.join(", ")),
             _ => bail!("name a pool of {name} with --nodepool: {}", pools.join(", ")),
         };
-        let path = format!("{}/agentPools/{pool}", self.path(name));
+        let path = format_url!(self.path(name), "/agentPools/{}", pool);
         self.session.client.call(Method::PUT, &path, Some(&json!({"properties": {"count": nodes}}))).await.map(drop)
     }
 
@@ -209,7 +210,7 @@ impl Clusters<'_> {
     /// Brings all pools back to their version before an aborted upgrade.
     pub async fn roll_back(&self, name: &str) -> Result<()> {
         for pool in pool_names(&self.document(name).await?) {
-            self.act(name, &format!("agentPools/{pool}/rollback"), None).await?;
+            self.act(name, &format_url!("agentPools/{}/rollback", pool), None).await?;
         }
         Ok(())
     }
@@ -230,7 +231,7 @@ impl Clusters<'_> {
     pub async fn node_names(&self, name: &str) -> Result<Vec<String>> {
         let mut names = BTreeSet::new();
         for pool in pool_names(&self.document(name).await?) {
-            let machines = self.call(Method::GET, name, &format!("agentPools/{pool}/machines"), None).await?;
+            let machines = self.call(Method::GET, name, &format_url!("agentPools/{}/machines", pool), None).await?;
             names.extend(NamedList::of(&machines).value().iter().map(|machine| machine.name().to_owned()));
         }
         Ok(names.into_iter().collect())

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use http::Method;
+use kelson_wire::url::format_url;
 use serde::{Deserialize, Serialize};
 
 use super::clusters::Clusters;
@@ -50,7 +51,7 @@ impl Clusters<'_> {
 
         let mut checks = Vec::new();
         for backup in only.map_or_else(|| all.collect(), |only| vec![only]) {
-            let path = format!("{}/backups/{backup}", self.path(name));
+            let path = format_url!(self.path(name), "/backups/{}", backup);
             let error = client.call(Method::POST, &format!("{path}/verify"), None).await.err();
             let has_expired = error.is_some() && only.is_none() && client.find(&path).await?.is_none();
             if !has_expired {

@@ -17,8 +17,9 @@ use kelson_objects::apiregistration::APIServiceList;
 use kelson_objects::core::Service;
 use kelson_objects::documents::{ApiGroupList, ApiResourceList, PartialObjectMetadataList, VersionInfo};
 use kelson_objects::networking::ServiceCIDR;
-use kelson_wire::kube::{ApiError, Client, Https, Kubeconfig};
+use kelson_wire::kube::{ApiError, Client, GroupVersion, Https, Kubeconfig};
 use kelson_wire::proxy::Proxy;
+use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use super::clusters::Clusters;
@@ -67,7 +68,7 @@ impl Resource {
     }
 
     fn path(&self) -> String {
-        format!("/{}/{}/{}", if self.group.is_empty() { "api" } else { "apis" }, self.api_version(), self.plural)
+        format_url!(GroupVersion { group: &self.group, version: &self.version }.path(), "/{}", self.plural)
     }
 }
 
@@ -171,7 +172,7 @@ impl<F: FnMut(u64)> Transfer<'_, F> {
         // The versions of a group come in the order of preference.
         for api_version in std::iter::once("v1").chain(versions).filter(is_local) {
             let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-            let path = format!("/{}/{api_version}", if group.is_empty() { "api" } else { "apis" });
+            let path = GroupVersion { group, version }.path();
             let list = match self.get(&path, &[]).await {
                 Err(error) if has_status(&error, &[403, 404, 503]) => {
                     self.imported.warnings.push(format!("{api_version} is left out: {}", error.root_cause()));

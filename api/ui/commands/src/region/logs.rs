@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use kelson_objects::Object;
 use kelson_objects::azure::OperationStatusResult;
+use kelson_wire::url::format_url;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -57,7 +58,7 @@ impl RegionClient {
         let chosen = choose(ManagedCluster::of_slice(&all), cluster)?;
         let uid = chosen.properties().resource_uid().context("the cluster has no resourceUID")?;
 
-        let path = format!("/v1/workspaces/{uid}/query");
+        let path = format_url!("/v1/workspaces/{}/query", uid);
         let response = self.call_root(Method::POST, &path, Some(&json!({"query": query}))).await?;
         if let Some(problem) = OperationStatusResult::of(&response).error().message() {
             tracing::warn!("the result is incomplete: {problem}");

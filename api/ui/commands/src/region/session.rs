@@ -15,6 +15,7 @@ use anyhow::{Context, Result, bail};
 use http::Method;
 use kelson_common::file::replace_private;
 use kelson_objects::Object;
+use kelson_wire::url::Escaped;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
@@ -196,7 +197,7 @@ async fn wait_for_clusters(client: &RegionClient) -> Result<()> {
         let cluster = ManagedCluster::from(cluster);
         let properties = cluster.properties();
         if properties.power_state().code() == "Running" && properties.provisioning_state() == "Succeeded" {
-            let path = format!("{}/listClusterUserCredential", cluster.id());
+            let path = format!("{}/listClusterUserCredential", Escaped::Path(cluster.id()));
             while client.call_root(Method::POST, &path, None).await.is_err() {
                 sleep(5 * POLL_INTERVAL).await;
             }

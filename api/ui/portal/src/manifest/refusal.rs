@@ -2,11 +2,12 @@
 
 use kelson_common::text::closest;
 use kelson_objects::{List, Map, Object, json_object};
+use kelson_wire::url::format_url;
 
 use super::problem::Problem;
 use super::yaml::Manifest;
 use crate::any_object::AnyObject;
-use crate::api::{Api, Refusal, escape};
+use crate::api::{Api, Refusal};
 
 /// Messages for one object.
 const MAX_FINDINGS: usize = 20;
@@ -50,7 +51,7 @@ pub async fn explain(api: &Api, refusal: &Refusal, manifest: &Manifest) -> Vec<P
     let mut document = Document::default();
     if findings.iter().any(|finding| finding.message == UNKNOWN) {
         let path = match manifest.object.api_version().split_once('/') {
-            Some((group, version)) => format!("/openapi/v3/apis/{}/{}", escape(group), escape(version)),
+            Some((group, version)) => format_url!("/openapi/v3/apis/{}/{}", group, version),
             None => "/openapi/v3/api/v1".into(),
         };
         document = api.get(&path).await.unwrap_or_default();

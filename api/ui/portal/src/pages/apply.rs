@@ -6,6 +6,7 @@ use http::Method;
 use kelson_objects::Object;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_wire::kube::FailureCause;
+use kelson_wire::url::format_url;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -125,7 +126,7 @@ async fn change(form: &Form<'_>, manifest: &Manifest, earlier: &[Manifest]) -> R
         Err(refusal) => return Err(vec![Problem::new(None, &refusal.message)]),
     };
 
-    let version = crate::api::escape(manifest.object.api_version().rsplit('/').next().unwrap_or_default());
+    let version = manifest.object.api_version().rsplit('/').next().unwrap_or_default().to_owned();
     let resource = Resource { version, ..preferred.clone() };
     if resource.namespaced {
         object.metadata_mut().set_namespace(namespace);
@@ -184,7 +185,8 @@ async fn write(form: &Form<'_>, resource: &Resource, change: &Change, object: &V
     let query = format!("fieldManager=kelson-portal&fieldValidation=Strict{mode}");
     // The dry run of a new object is a create, which reports all unknown fields at once.
     if change.before.is_some() || !(form.is_dry_run || change.name.is_empty()) {
-        let path = format!("{}?{query}&force={}", resource.object(&change.namespace, &change.name), form.is_forced);
+        let path = format_url!(resource.object(&change.namespace, &change.name), "?force={}&", form.is_forced)
+            + query.as_str();
         match api.write(Method::PATCH, &path, APPLY_PATCH, object).await {
             // The user may have the right to create, but not to patch.
             Err(refusal) if refusal.code == 403 && change.before.is_none() => {}

@@ -11,13 +11,14 @@ use http::{HeaderValue, Method, Request, header};
 use kelson_objects::Object;
 use kelson_objects::azure::{CredentialResults, ResourceReference, TokenResponse};
 use kelson_wire::kube::{ApiError, Body, BoxError, Https, Kubeconfig, Transport};
+use kelson_wire::url::format_url;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::documents::{Clock, Cluster, Collection};
 use crate::account::{ClusterAccount, ClusterAddress};
-use crate::api::{Api, JSON, collect, escape};
+use crate::api::{Api, JSON, collect};
 use crate::config::RegionAccess;
 use crate::credentials::{credentials, parse_kubeconfig};
 use crate::query::Query;
@@ -145,7 +146,7 @@ impl RegionAccount {
     }
 
     async fn kubeconfig(&self, cluster: &str, action: &str) -> Result<String, ApiError> {
-        let answer = self.send(Method::POST, &format!("{cluster}/{action}"), &json!({})).await?;
+        let answer = self.send(Method::POST, &format_url!(cluster, "/{}", action), &json!({})).await?;
         let encoded = CredentialResults::of(&answer).kubeconfigs()[0].value().unwrap_or_default();
         let decoded = STANDARD.decode(encoded).unwrap_or_default();
         Ok(String::from_utf8_lossy(&decoded).into_owned())
@@ -167,9 +168,7 @@ fn with_server(credentials: Kubeconfig, kubeconfig: &str) -> Kubeconfig {
 
 /// Path of a cluster below the subscription.
 pub fn managed_path(group: &str, name: &str) -> String {
-    let group = escape(group);
-    let name = escape(name);
-    format!("/resourceGroups/{group}/providers/Microsoft.ContainerService/managedClusters/{name}")
+    format_url!("/resourceGroups/{}/providers/Microsoft.ContainerService/managedClusters/{}", group, name)
 }
 
 /// A token with what renews it.

@@ -7,6 +7,7 @@ use kelson_common::sort;
 use kelson_objects::Object;
 use kelson_objects::azure::{PowerState, Simulation};
 use kelson_wire::kube::timestamp;
+use kelson_wire::url::format_url;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -264,8 +265,11 @@ fn choice(name: &str, label: &str, choices: &[&str], chosen: &str) -> Markup {
 
 async fn upgrade_pool(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure> {
     let pool = pool(cluster, request.query.get("pool"))?;
-    let path =
-        format!("{}/agentPools/{}/upgradeProfiles/default", managed_path(cluster.group(), cluster.name()), pool.name());
+    let path = format_url!(
+        managed_path(cluster.group(), cluster.name()),
+        "/agentPools/{}/upgradeProfiles/default",
+        pool.name()
+    );
     let profile: UpgradeProfile = request.account.get(&path).await?;
     let versions = profile.properties().upgrades().iter().rev().map(|upgrade| upgrade.kubernetes_version());
     let targets: Vec<&str> = versions.chain([NEWEST_IMAGE]).collect();
@@ -399,7 +403,7 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
     }
     let path = managed_path(group, name);
     let account = &request.account;
-    let pool = format!("{path}/agentPools/{}", crate::api::escape(form.get("pool")));
+    let pool = format_url!(path, "/agentPools/{}", form.get("pool"));
     let number = |field: &str| {
         let wrong = || Failure::Invalid(format!("{:?} is not a number.", form.get(field)));
         form.get(field).trim().parse::<u32>().map_err(|_| wrong())
@@ -415,7 +419,7 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
             (Method::PUT, pool, json!({ "properties": bounds }))
         }
         "add-pool" => {
-            let path = format!("{path}/agentPools/{}", crate::api::escape(form.get("name")));
+            let path = format_url!(path, "/agentPools/{}", form.get("name"));
             let properties =
                 settings::complete_pool(form, json!({"vmSize": form.get("size"), "count": number("count")?}))?;
             (Method::PUT, path, json!({ "properties": properties }))
@@ -446,11 +450,13 @@ pub async fn submit(request: &RegionRequest, group: &str, name: &str) -> Result<
         "rollback" => {
             let cluster = account.managed_cluster(group, name).await?;
             for pool in cluster.pools() {
-                account.send(Method::POST, &format!("{path}/agentPools/{}/rollback", pool.name()), &json!({})).await?;
+                account
+                    .send(Method::POST, &format_url!(path, "/agentPools/{}/rollback", pool.name()), &json!({}))
+                    .await?;
             }
             return Ok(Reply::Redirect(managed_url(group, name)));
         }
-        action @ ("stop" | "start" | "abort") => (Method::POST, format!("{path}/{action}"), json!({})),
+        action @ ("stop" | "start" | "abort") => (Method::POST, format_url!(path, "/{}", action), json!({})),
         "delete" => (Method::DELETE, path, json!({})),
         _ => return Err(Failure::NotFound("There is no such change.".into())),
     };

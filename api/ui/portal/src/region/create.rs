@@ -2,6 +2,7 @@
 
 use http::Method;
 use kelson_objects::azure::ResourceReference;
+use kelson_wire::url::format_url;
 use maud::html;
 use serde_json::json;
 
@@ -9,7 +10,6 @@ use super::account::managed_path;
 use super::change::{cost, size_fields};
 use super::request::RegionRequest;
 use super::{confirmation, settings};
-use crate::api::escape;
 use crate::money::NANOS_PER_CENT;
 use crate::reply::{Failure, Page, Reply};
 use crate::urls::managed_url;
@@ -98,7 +98,7 @@ pub async fn submit(request: &RegionRequest) -> Result<Reply, Failure> {
     settings::apply(settings::CLUSTER, form, &mut properties)?;
 
     let account = &request.account;
-    let folder = format!("/resourceGroups/{}", escape(group));
+    let folder = format_url!("/resourceGroups/{}", group);
     match account.get::<ResourceReference>(&folder).await {
         Err(error) if error.code() == 404 => {
             account.send(Method::PUT, &folder, &json!({"location": form.get("location")})).await?;

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use kelson_wire::url::format_url;
 use maud::html;
 
 use super::documents::Quota;
 use super::request::RegionRequest;
 use super::view::grid;
-use crate::api::escape;
 use crate::format::number;
 use crate::live::REGION;
 use crate::pages::nodes::bar;
@@ -21,7 +21,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     for cluster in &clusters {
         locations.entry(cluster.location()).or_default().push(cluster.name());
     }
-    let usages = |location: &str| format!("/providers/Microsoft.Compute/locations/{}/usages", escape(location));
+    let usages = |location: &str| format_url!("/providers/Microsoft.Compute/locations/{}/usages", location);
     let paths: Vec<String> = locations.keys().map(|location| usages(location)).collect();
     let read = paths.iter().map(|path| request.account.list::<Quota>(path));
     let usages = join_all(read).await.into_iter().collect::<Result<Vec<_>, _>>()?;

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use kelson_common::sort;
+use kelson_wire::url::format_url;
 use maud::{Markup, html};
 
 use super::account::managed_path;
@@ -50,7 +51,7 @@ fn is_upgrading(cluster: &Cluster) -> bool {
 }
 
 async fn progress<'a>(request: &RegionRequest, cluster: &Cluster, pool: &'a Pool) -> Result<Progress<'a>, Failure> {
-    let path = format!("{}/agentPools/{}/machines", managed_path(cluster.group(), cluster.name()), pool.name());
+    let path = format_url!(managed_path(cluster.group(), cluster.name()), "/agentPools/{}/machines", pool.name());
     let machines: Vec<Machine> = request.account.list(&path).await?;
     let is_done = |machine: &&Machine| {
         satisfies(machine.properties().kubernetes().current_orchestrator_version(), pool.orchestrator_version())

@@ -1,6 +1,7 @@
 //! Parts that several pages of the region share.
 
 use kelson_objects::azure::Invoice;
+use kelson_wire::url::format_url;
 use maud::{Markup, html};
 
 use super::documents::{Cluster, Pool, is_stopped, node_kind, pool_state};
@@ -29,7 +30,7 @@ pub fn month(now: i64, before: i64) -> String {
 
 /// The invoice of a month; a forecast goes up to its end.
 pub async fn invoice(request: &RegionRequest, month: &str, is_forecast: bool) -> Result<Invoice, Failure> {
-    let path = format!("/providers/Kelson.Billing/invoices/{}?forecast={is_forecast}", crate::api::escape(month));
+    let path = format_url!("/providers/Kelson.Billing/invoices/{}?forecast={}", month, is_forecast);
     Ok(request.account.get(&path).await?)
 }
 

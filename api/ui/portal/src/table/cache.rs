@@ -8,6 +8,7 @@ use bytes::BytesMut;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use kelson_wire::kube::ApiError;
+use kelson_wire::url::format_url;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -15,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::row::TableResponse;
 use super::snapshot::{Snapshot, TableError};
-use crate::api::{Api, TABLE, escape};
+use crate::api::{Api, TABLE};
 use crate::time;
 
 /// Objects in the first page of a list, which is shown at once, and in the others.
@@ -202,7 +203,7 @@ async fn list(api: &Api, path: &str, state: &State) -> Result<String, ApiError> 
         // An API server in this process answers within this task, which would read all pages before those that wait for
         // the first rows could run.
         tokio::task::yield_now().await;
-        page = format!("{path}?limit={NEXT_PAGES}&continue={}", escape(&next));
+        page = format_url!(path, "?limit={}&continue={}", NEXT_PAGES, next);
     }
 }
 
@@ -216,7 +217,7 @@ struct Event<'a> {
 
 /// Applies changes until the server ends the watch.
 async fn watch(api: &Api, path: &str, state: &State, version: &mut String) -> Result<(), ApiError> {
-    let path = format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={}", escape(version));
+    let path = format_url!(path, "?watch=true&allowWatchBookmarks=true&resourceVersion={}", version);
     let mut body = api.stream(&path, TABLE).await?;
     let mut buffer = BytesMut::new();
     while let Some(frame) = body.frame().await {

@@ -10,7 +10,7 @@ mod relay;
 mod websocket;
 
 use http::Method;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use kelson_wire::url::format_url;
 use serde_json::Value;
 
 use super::kubelet::kubelet_of;
@@ -63,16 +63,16 @@ pub(crate) async fn connect(request: &ApiRequest<'_>, subresource: Subresource) 
         Subresource::PortForward => {
             query.clear();
             if !ports.is_empty() {
-                query.push(format!("port={}", utf8_percent_encode(&ports, NON_ALPHANUMERIC)));
+                query.push(format_url!("port={}", ports));
             }
-            format!("/portForward/{}/{}", target.namespace, target.name)
+            format_url!("/portForward/{}/{}", target.namespace, target.name)
         }
         _ => {
             let container = container(&target.name, admitted["container"].as_str().unwrap_or_default(), &pod)?;
             let verb = if subresource == Subresource::Exec { "exec" } else { "attach" };
             let words = list("command").iter().filter_map(Value::as_str);
-            query.extend(words.map(|word| format!("command={}", utf8_percent_encode(word, NON_ALPHANUMERIC))));
-            format!("/{verb}/{}/{}/{container}", target.namespace, target.name)
+            query.extend(words.map(|word| format_url!("command={}", word)));
+            format_url!("/{}/{}/{}/{}", verb, target.namespace, target.name, container)
         }
     };
     if !query.is_empty() {

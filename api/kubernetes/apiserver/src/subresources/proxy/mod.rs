@@ -12,7 +12,7 @@ use http::header::{
 use http::{Method, Response};
 use http_body_util::{BodyExt, Limited};
 use kelson_wire::kube::full;
-use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use kelson_wire::url::{Escaped, format_url};
 
 use super::connect::{is_upgrade, outgoing, relay};
 use crate::admission;
@@ -27,22 +27,6 @@ use links::Links;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of an HTML page whose links are changed, in bytes.
 const MAX_PAGE: usize = 16 << 20;
-
-/// Bytes that are escaped in a path.
-const ESCAPED: &AsciiSet = &CONTROLS
-    .add(b' ')
-    .add(b'"')
-    .add(b'#')
-    .add(b'%')
-    .add(b'<')
-    .add(b'>')
-    .add(b'?')
-    .add(b'\\')
-    .add(b'^')
-    .add(b'`')
-    .add(b'{')
-    .add(b'|')
-    .add(b'}');
 
 /// Headers that concern one connection only.
 const HOP_BY_HOP: [HeaderName; 8] = [
@@ -75,7 +59,7 @@ pub(crate) async fn proxy(request: &ApiRequest<'_>) -> Answer {
     }
     let admitted = admission::connect(request).await?;
     let path = clean(admitted["path"].as_str().unwrap_or_default());
-    let path = &utf8_percent_encode(&path, ESCAPED).to_string();
+    let path = &Escaped::Path(&path).to_string();
     let server = location::server(request).await?;
     let target = format!("{}{query}", if path.is_empty() { "/" } else { path.as_str() });
     if is_upgrade(&request.parts.headers) {
@@ -108,9 +92,12 @@ pub(crate) async fn proxy(request: &ApiRequest<'_>) -> Answer {
 
 /// The path of the subresource.
 fn prefix(target: &Target) -> String {
-    let scope = if target.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", target.namespace) };
-    let path = format!("/api/v1{scope}/{}/{}/proxy", target.resource().plural, target.name);
-    utf8_percent_encode(&path, ESCAPED).to_string()
+    let scope = if target.namespace.is_empty() {
+        "/api/v1".to_owned()
+    } else {
+        format_url!("/api/v1/namespaces/{}", target.namespace)
+    };
+    format_url!(scope, "/{}/{}/proxy", target.resource().plural, target.name)
 }
 
 /// The client's headers without its credentials. Compression is not requested, so that links can be changed.

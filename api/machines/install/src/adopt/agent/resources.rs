@@ -8,6 +8,7 @@ use kelson_objects::documents::{ApiResourceList, PartialObjectMetadataList};
 use kelson_programs::apiserver::trial::ApiTrial;
 use kelson_wire::kube::Client;
 use kelson_wire::store::Store;
+use kelson_wire::url::{Escaped, format_url};
 
 use super::checks::try_api_server;
 use super::local::LocalMachine;
@@ -85,14 +86,15 @@ async fn resources(client: &Client, versions: &PartialObjectMetadataList) -> Res
     let mut found = BTreeSet::new();
     for service in versions.items() {
         let (version, group) = service.metadata().name().split_once('.').unwrap_or_default();
-        let base = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+        let base =
+            if group.is_empty() { format_url!("/api/{}", version) } else { format_url!("/apis/{}/{}", group, version) };
         let listed: ApiResourceList = match client.get_path(&base, &[]).await {
             Err(error) if error.is_not_found() => continue,
             listed => listed?,
         };
         for resource in listed.resources() {
             let name = resource.name().to_owned();
-            let path = format!("{base}/{name}");
+            let path = format!("{base}/{}", Escaped::Path(&name));
             found.insert(Resource { group: group.into(), name, path, is_listable: resource.verbs().contains("list") });
         }
     }

@@ -7,11 +7,11 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use kelson_common::sort;
 use kelson_wire::kube::{Body, BoxError};
+use kelson_wire::url::format_url;
 use maud::html;
 use serde_json::Value;
 
 use super::frame::frame;
-use crate::api::escape;
 use crate::format::count;
 use crate::pages::parts::gap;
 use crate::reply::{Failure, Reply};
@@ -52,7 +52,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
     }
     let tail = query.get("tail").parse().unwrap_or(TAIL).min(MAX_TAIL);
     let previous = query.get("previous") == "1";
-    let options = format!("timestamps=true&tailLines={tail}&previous={previous}");
+    let options = format_url!("timestamps=true&tailLines={}&previous={}", tail, previous);
     let api = &subject.request.account.api;
     let options = options.as_str();
     let read = sources.iter().map(|source| async move {
@@ -149,10 +149,8 @@ async fn pods(subject: &Subject<'_>) -> (Vec<String>, Option<String>) {
 
 impl Source {
     fn path(&self, options: &str) -> String {
-        let namespace = escape(&self.namespace);
-        let pod = escape(&self.pod);
-        let container = escape(&self.container);
-        format!("/api/v1/namespaces/{namespace}/pods/{pod}/log?container={container}&{options}")
+        format_url!("/api/v1/namespaces/{}/pods/{}/log?container={}&", self.namespace, self.pod, self.container)
+            + options
     }
 }
 
@@ -183,7 +181,7 @@ async fn follow(subject: &Subject<'_>, sources: Vec<Source>) -> Body {
     let api = &subject.request.account.api;
     // A stream that is resumed repeats the lines of its last moment; the browser knows them.
     let since = match subject.request.query.get("since") {
-        time if crate::time::parse(time).is_some() => format!("sinceTime={}", escape(time)),
+        time if crate::time::parse(time).is_some() => format_url!("sinceTime={}", time),
         // The page has no lines, and there may be some by now.
         _ => format!("tailLines={TAIL}"),
     };

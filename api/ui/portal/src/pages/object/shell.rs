@@ -2,10 +2,10 @@
 
 use http::{HeaderName, Method, Request as HttpRequest, StatusCode, header};
 use kelson_wire::kube::{ApiError, FailureCause};
+use kelson_wire::url::format_url;
 use maud::html;
 
 use super::frame::frame;
-use crate::api::escape;
 use crate::reply::{Failure, Reply};
 use crate::subject::Subject;
 
@@ -22,9 +22,8 @@ const HANDSHAKE: [HeaderName; 5] = [
 
 /// API path of the process.
 fn path(subject: &Subject, container: &str, command: &str) -> String {
-    let words = command.split_whitespace().map(|word| format!("&command={}", escape(word))).collect::<String>();
-    let container = escape(container);
-    format!("{}/exec?stdin=true&stdout=true&tty=true&container={container}{words}", subject.path())
+    let words = command.split_whitespace().map(|word| format_url!("&command={}", word)).collect::<String>();
+    format_url!(subject.path(), "/exec?stdin=true&stdout=true&tty=true&container={}", container) + words.as_str()
 }
 
 /// The tab `Shell`; a request for a WebSocket at the same address opens it.

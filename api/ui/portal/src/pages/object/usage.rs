@@ -5,11 +5,11 @@ use std::collections::HashSet;
 use kelson_common::sort;
 use kelson_objects::core::Node;
 use kelson_wire::kube::quantity;
+use kelson_wire::url::format_url;
 use maud::{Markup, html};
 
 use super::describe::allocation::{Side, pod_amount};
 use super::frame::frame;
-use crate::api::{escape, escape_selector};
 use crate::format::{self, number};
 use crate::live::CLOCK;
 use crate::metrics::{History, Sample};
@@ -25,13 +25,13 @@ const MAX_ROWS: usize = 50;
 const MIN_SPAN: i64 = 120;
 
 fn path(subject: &Subject) -> Option<String> {
-    let namespace = escape(subject.namespace);
-    let name = escape(subject.name);
+    let namespace = subject.namespace;
+    let name = subject.name;
     Some(match () {
-        () if subject.is("", "nodes") => format!("{API}/nodes/{name}"),
-        () if subject.is("", "namespaces") => format!("{API}/namespaces/{name}/pods"),
-        () if subject.is("", "pods") => format!("{API}/namespaces/{namespace}/pods/{name}"),
-        () => format!("{API}/namespaces/{namespace}/pods?labelSelector={}", escape_selector(&subject.pod_selector()?)),
+        () if subject.is("", "nodes") => format_url!(API, "/nodes/{}", name),
+        () if subject.is("", "namespaces") => format_url!(API, "/namespaces/{}/pods", name),
+        () if subject.is("", "pods") => format_url!(API, "/namespaces/{}/pods/{}", namespace, name),
+        () => format_url!(API, "/namespaces/{}/pods?labelSelector={}", namespace, subject.pod_selector()?.to_query()),
     })
 }
 

@@ -5,11 +5,11 @@ use kelson_objects::{List, Map, Object};
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::pod_requests::{ContainerRequests, PodRequests};
 use kelson_wire::kube::quantity;
+use kelson_wire::url::{field_equals, format_url};
 use maud::{Markup, html};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::api::escape;
 use crate::format;
 use crate::pages::nodes::{bar, percent};
 use crate::pages::parts::{gap, grid, link};
@@ -57,8 +57,8 @@ fn amount(resource: &str, value: i64) -> String {
 
 /// The section `Allocated resources` of a node.
 pub async fn html(subject: &Subject<'_>) -> Markup {
-    let selector = format!("spec.nodeName={},status.phase!=Succeeded,status.phase!=Failed", subject.name);
-    let pods = subject.request.list::<Pod>("", "pods", "", &format!("fieldSelector={}", escape(&selector))).await;
+    let selector = field_equals("spec.nodeName", subject.name) + ",status.phase!=Succeeded,status.phase!=Failed";
+    let pods = subject.request.list::<Pod>("", "pods", "", &format_url!("fieldSelector={}", selector)).await;
     if pods.gap.is_some() {
         return html! { h2 { "Allocated resources" } (gap(pods.gap.as_deref())) };
     }

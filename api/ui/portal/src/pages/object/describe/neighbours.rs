@@ -12,12 +12,12 @@ use kelson_objects::discovery::{Endpoint, EndpointPort, EndpointSlice};
 use kelson_objects::networking::{Ingress, IngressBackend};
 use kelson_objects::resource::ResourceSlice;
 use kelson_objects::{List, Object};
+use kelson_wire::url::{field_equals, format_url, label_equals};
 use maud::{Markup, html};
 use serde_json::json;
 
 use super::fields::Fields;
 use super::{allocation, used_by};
-use crate::api::escape;
 use crate::format::number;
 use crate::manifest::secret_bytes;
 use crate::pages::grid::Grid;
@@ -65,11 +65,11 @@ fn section<T>(title: &str, found: &Found<T>, content: Markup) -> Markup {
 
 async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     let request = subject.request;
-    let name = escape(subject.name);
+    let name = subject.name;
     let allocation = allocation::html(subject).await;
-    let lease_path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{name}");
+    let lease_path = format_url!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{}", name);
     let lease = request.account.api.get::<Lease>(&lease_path).await;
-    let on_node = format!("fieldSelector=spec.nodeName%3D{name}");
+    let on_node = format_url!("fieldSelector={}", field_equals("spec.nodeName", name));
     let slices = request.list::<ResourceSlice>("resource.k8s.io", "resourceslices", "", &on_node).await;
 
     let rows = html! { @for slice in &slices.objects {
@@ -133,7 +133,7 @@ impl ServiceEndpoint {
 
 /// The endpoints of a Service, the ready ones last.
 async fn endpoints(subject: &Subject<'_>, service: &str) -> Found<ServiceEndpoint> {
-    let query = format!("labelSelector=kubernetes.io%2Fservice-name%3D{}", escape(service));
+    let query = format_url!("labelSelector={}", label_equals("kubernetes.io/service-name", service));
     let slices: Found<EndpointSlice> =
         subject.request.list("discovery.k8s.io", "endpointslices", subject.namespace, &query).await;
 

@@ -104,7 +104,7 @@ pub(crate) fn outgoing(method: &Method, path: &str, headers: HeaderMap, body: By
 /// Passes a request for another protocol on with these headers, and then the bytes in both directions.
 ///
 /// # Errors
-/// The server cannot be reached. A server's refusal is the response.
+/// The server cannot be reached, or neither upgrades nor refuses. A server's refusal is the response.
 pub(crate) async fn relay(
     outbound: &Outbound,
     parts: &Parts,
@@ -130,6 +130,10 @@ pub(crate) async fn relay(
             // Either side may go away at any time.
             let _ = tokio::io::copy_bidirectional_with_sizes(&mut client, &mut server, BUFFER, BUFFER).await;
         });
+    } else if response.status() < StatusCode::BAD_REQUEST {
+        // A client would follow a redirect with its credentials.
+        let code = response.status().as_u16();
+        return Err(StatusError::plain(format!("invalid upgrade response: status code {code}")));
     }
     Ok(response.map(|body| body.map_err(Into::into).boxed_unsync()))
 }

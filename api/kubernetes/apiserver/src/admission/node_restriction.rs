@@ -385,7 +385,7 @@ fn audience(attributes: &Attributes<'_>, pod: &Pod, request: &TokenRequest) -> A
 /// The signer of a pod's certificate must be one that the pod asks for, unless the node has a right of its own.
 fn pod_signer(attributes: &Attributes<'_>, pod: &Pod, signer: &str) -> Answer {
     let mut sources = pod.spec().volumes().iter().flat_map(|volume| volume.projected().sources().iter());
-    if !versions::since(37) || sources.any(|source| source.json()["podCertificate"]["signerName"] == signer) {
+    if sources.any(|source| source.json()["podCertificate"]["signerName"] == signer) {
         return Ok(());
     }
 

@@ -102,8 +102,16 @@ async fn a_trust_bundle_has_authorities_and_needs_the_consent_of_its_signer() {
 
 #[tokio::test]
 async fn a_node_gets_certificates_for_its_own_pods_from_their_signer_only() {
-    let cluster = with_beta(37, &[]).await;
-    let path = "/apis/certificates.k8s.io/v1/namespaces/default/podcertificaterequests".to_owned();
+    request_pod_certificates(with_beta(37, &[]).await, "/apis/certificates.k8s.io/v1").await;
+}
+
+#[tokio::test]
+async fn the_signers_of_a_node_are_also_restricted_in_beta() {
+    request_pod_certificates(with_beta(36, &[Feature::PodCertificateRequest]).await, CERTIFICATES).await;
+}
+
+async fn request_pod_certificates(cluster: Cluster, api: &str) {
+    let path = format!("{api}/namespaces/default/podcertificaterequests");
     let key = KeyPair::generate().unwrap();
     let stub = CertificateParams::default().serialize_request(&key).unwrap();
     let mut spec = json!({"signerName": "a.io/b", "stubPKCS10Request": STANDARD.encode(stub.der())});

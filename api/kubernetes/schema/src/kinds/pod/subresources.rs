@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use serde_json::Value;
 
-use super::prepare;
 use super::qos::qos_class;
+use super::{prepare, update};
 use crate::Subresource;
 use crate::defaults::edit::{copy_field, items_mut, keep_all_but, restore};
 use crate::features::{Gate, enabled};
@@ -15,9 +15,12 @@ use crate::validate::resources::amount;
 use crate::validate::{Errors, FieldError, Path, meta, pod_spec, ratchet};
 use crate::versions::since;
 
-/// Its handler changes one field, which an ordinary update could not.
-pub(super) const BINDING: SubresourceStrategy =
-    SubresourceStrategy { validates_as_update: false, ..SubresourceStrategy::new(Subresource::Binding) };
+/// Its handler sets the node, which an ordinary update could not, and copies labels and annotations to the pod.
+pub(super) const BINDING: SubresourceStrategy = SubresourceStrategy {
+    validates_as_update: false,
+    validate: binding,
+    ..SubresourceStrategy::new(Subresource::Binding)
+};
 
 pub(super) const EPHEMERAL_CONTAINERS: SubresourceStrategy = SubresourceStrategy {
     restore: |pod, old| keep_all_but(pod, old, "spec", "ephemeralContainers"),
@@ -55,6 +58,15 @@ fn keep_all_but_resources(pod: &mut Value, old: &Value) {
     }
     if enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
         copy_field(spec, written, "resources");
+    }
+}
+
+/// Checks the annotations that a Binding has added to a pod.
+fn binding(pod: &Value, old: &Value, errors: &mut Errors) {
+    let metadata = child(pod, "metadata");
+    if map(metadata, "annotations") != map(child(old, "metadata"), "annotations") {
+        update::annotations(pod, old, errors);
+        meta::annotations(metadata, &Path::ROOT.field("metadata.annotations"), errors);
     }
 }
 

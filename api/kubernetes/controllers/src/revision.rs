@@ -8,6 +8,15 @@ use crate::control::{self, ResourceClient};
 use crate::error::Error;
 use crate::view::{ControllerRevision, Template};
 
+/// Maximum length of a DNS subdomain, in bytes.
+const MAX_NAME: usize = 253;
+
+/// Returns `owner-hash`, with the owner's name shortened as far as a valid name needs.
+pub(crate) fn hashed_name(owner: &str, hash: &str) -> String {
+    let prefix = owner.get(..MAX_NAME - hash.len() - 1).unwrap_or(owner);
+    format!("{}-{hash}", prefix.trim_end_matches('.'))
+}
+
 /// The revision of the current template of an owner.
 pub(crate) struct NewRevision<'a> {
     pub name: &'a str,

@@ -181,7 +181,7 @@ impl DaemonSets {
         let template = &set.spec.template;
         let collisions = set.status.collision_count;
         let minor = self.context.features.minor;
-        let name = format!("{}-{}", set.metadata.name, template.hash(collisions, minor));
+        let name = revision::hashed_name(&set.metadata.name, &template.hash(collisions, minor));
         let new = NewRevision { name: &name, number, template, hash_label: (REVISION_LABEL, hash), collisions, minor };
         revision::create(self.context.api(&Gvr::DAEMON_SETS), &set.metadata, new).await
     }

@@ -11,6 +11,7 @@ use kelson_common::sort;
 use super::planner::{DESIRED, MAX, NewSet, Planner, ReplicaSetPlan};
 use super::{revision, rolling, scaling, status};
 use crate::features::Features;
+use crate::revision::hashed_name;
 use crate::view::{Canonical, Deployment, DeploymentStatus, ReplicaSet, Seconds};
 
 /// Result of planning.
@@ -88,7 +89,7 @@ impl Planner<'_> {
             return self.new;
         }
         let hash = self.deployment.spec.template.hash(self.deployment.status.collision_count, self.features.minor);
-        let name = set_name(&self.deployment.metadata.name, &hash);
+        let name = hashed_name(&self.deployment.metadata.name, &hash);
         let replicas = rolling::new_replicas(self, 0);
         let revision = revision::next(self);
         let (surge, _) = self.deployment.surge_and_unavailable();
@@ -151,14 +152,4 @@ impl Planner<'_> {
 pub(super) fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
     let canonical: Canonical = deployment.spec.template.canonical();
     canonical == set.spec.template.canonical()
-}
-
-/// Returns the name `deployment-hash`. The first part is shortened, so that pod names made from it are valid label
-/// values.
-fn set_name(deployment: &str, hash: &str) -> String {
-    /// Maximum length of a DNS subdomain, in bytes.
-    const LONGEST: usize = 253;
-    let room = LONGEST - hash.len() - 1;
-    let cut = deployment.get(..room.min(deployment.len())).unwrap_or(deployment);
-    format!("{cut}-{hash}")
 }

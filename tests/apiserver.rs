@@ -42,6 +42,13 @@ fn it_answers_as_kube_apiserver_to_what_tools_ask() {
 }
 
 #[test]
+fn an_incomplete_audit_configuration_is_reported() {
+    let warns = |flags: &[&str]| ends(flags).2.contains("No audit events are recorded");
+    let flags = ["--audit-policy-file=policy.yaml", "--audit-log-path=-"];
+    assert_eq!([warns(&flags[..1]), warns(&flags[1..]), warns(&flags)], [true, true, false]);
+}
+
+#[test]
 fn a_restriction_that_would_not_hold_ends_the_start() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let authority = Authority::open(folder.path()).expect("an authority");

@@ -47,6 +47,10 @@ fn run_as_kube_apiserver(values: &FlagValues) -> anyhow::Result<()> {
     for value in features::without_effect(values) {
         tracing::warn!("Flag {value} has no effect here");
     }
+    let has = |flag: &str| !values.text(flag).is_empty();
+    if has("audit-policy-file") != (has("audit-log-path") || has("audit-webhook-config-file")) {
+        tracing::warn!("No audit events are recorded: use --audit-policy-file with --audit-log-path or a webhook");
+    }
     validate::check(values)?;
     serve(values)
 }

@@ -21,6 +21,7 @@ mod etcdctl;
 mod faults;
 mod group;
 mod growth;
+mod guards;
 mod helm;
 mod input;
 mod kubectl;

@@ -2,6 +2,7 @@
 
 mod http_connect;
 mod konnectivity;
+mod proxy_variables;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::config_file;
 use http_connect::{ConnectProxy, TcpTransport};
+pub use proxy_variables::ProxyVariables;
 
 const VERSIONS: [&str; 3] =
     ["apiserver.k8s.io/v1beta1", "apiserver.k8s.io/v1alpha1", "apiserver.config.k8s.io/v1beta1"];
@@ -34,6 +36,34 @@ impl Network {
 
     pub fn parse(name: &str) -> Option<Network> {
         [Network::ControlPlane, Network::Cluster].into_iter().find(|network| network.name() == name)
+    }
+}
+
+tokio::task_local! {
+    static ROUTING: Routing;
+}
+
+/// How an API server reaches other servers, in addition to its egress selector.
+#[derive(Clone, Default)]
+#[non_exhaustive]
+pub enum Routing {
+    #[default]
+    Direct,
+    /// Servers that have a URL are reached through these proxies.
+    Proxied(Arc<ProxyVariables>),
+    /// Every connection fails before a name is resolved.
+    Isolated,
+}
+
+impl Routing {
+    /// Runs `start`. An API server that it starts keeps this routing for its whole life.
+    pub async fn scope<F: Future>(self, start: F) -> F::Output {
+        ROUTING.scope(self, start).await
+    }
+
+    /// The routing of the enclosing [`Routing::scope`].
+    pub fn current() -> Routing {
+        ROUTING.try_with(Routing::clone).unwrap_or_default()
     }
 }
 

@@ -5,20 +5,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{HeaderValue, Request, Response, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use kelson_generic::egress::EgressSelector;
+use kelson_generic::egress::{EgressSelector, Routing};
 use kelson_wire::kube::Body;
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::connector::Connector;
+use super::connector::{Connector, forward_proxy};
 use super::services::ServiceResolver;
-use super::{CallError, Server, error};
+use super::{CallError, Server, Trust, error};
 
 /// Maximum number of servers with a connection pool. The least recently used pool is closed first.
 const MAX_POOLS: usize = 256;
@@ -44,6 +44,7 @@ struct ConnectionPool {
 pub(crate) struct Outbound {
     pub egress: EgressSelector,
     pub services: ServiceResolver,
+    routing: Routing,
     pools: Mutex<FxHashMap<Server, Arc<ConnectionPool>>>,
     uses: AtomicU64,
     streams: Arc<Semaphore>,
@@ -55,6 +56,7 @@ impl Outbound {
         Arc::new(Outbound {
             egress,
             services,
+            routing: Routing::current(),
             pools: Mutex::default(),
             uses: AtomicU64::new(0),
             streams: Arc::new(Semaphore::new(MAX_STREAMS)),
@@ -79,7 +81,7 @@ impl Outbound {
             pool.last_use.store(now, Ordering::Relaxed);
             return Ok(pool.clone());
         }
-        let connector = Connector::new(server, self.services.clone(), self.egress.clone())?;
+        let connector = Connector::new(server, self.services.clone(), self.egress.clone(), &self.routing)?;
         let client = HttpClient::builder(TokioExecutor::new())
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
@@ -115,6 +117,13 @@ impl Outbound {
         let url = server.url(request.uri());
         let failed = |cause: String| CallError::transport(&method, &url, cause);
         *request.uri_mut() = url.parse().map_err(|error| failed(format!("parse {url:?}: {error}")))?;
+        if server.trust == Trust::Plain
+            && let Some(proxy) = forward_proxy(server, &self.routing).filter(|proxy| proxy.forwards_requests())
+            && let Some(mut value) = proxy.authorization().and_then(|text| HeaderValue::try_from(text).ok())
+        {
+            value.set_sensitive(true);
+            request.headers_mut().insert(header::PROXY_AUTHORIZATION, value);
+        }
         let pool = self.pool(server).map_err(failed)?;
         match tokio::time::timeout(timeout, pool.client.request(request)).await {
             Ok(Ok(response)) => Ok(response),

@@ -2,13 +2,14 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
-use kelson_common::tls::{Verifier, client_config, common_name, load_certificate, system_authorities};
-use kelson_generic::egress::{EgressSelector, Network, Tunnel};
+use kelson_common::tls::{Verifier, client_config, common_name, load_certificate};
+use kelson_generic::egress::{EgressSelector, Network, Routing, Tunnel};
+use kelson_wire::proxy::Proxy;
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tower_service::Service;
@@ -18,15 +19,12 @@ use super::port_forward;
 use super::server::{Address, Server, Trust};
 use super::services::ServiceResolver;
 use super::stream::Stream;
+use super::system_roots::SYSTEM_ROOTS;
 
 /// Maximum duration until a TCP connection is established.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum duration of a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Certificates of the operating system's CAs, PEM. Empty if there are none.
-static SYSTEM: LazyLock<Vec<u8>> =
-    LazyLock::new(|| system_authorities().and_then(|path| std::fs::read(path).ok()).unwrap_or_default());
 
 /// TLS settings and the name that the certificate must have.
 type Tls = (tokio_rustls::TlsConnector, ServerName<'static>);
@@ -41,15 +39,25 @@ pub(super) struct Connector {
     expects_node: bool,
     services: ServiceResolver,
     egress: EgressSelector,
+    proxy: Option<Proxy>,
 }
 
 impl Connector {
     /// # Errors
-    /// The CA bundle or the identity cannot be used, or the server's name is no name.
-    pub fn new(server: &Server, services: ServiceResolver, egress: EgressSelector) -> Result<Connector, String> {
+    /// The CA bundle or the identity cannot be used, the server's name is invalid, or the routing is isolated.
+    pub fn new(
+        server: &Server,
+        services: ServiceResolver,
+        egress: EgressSelector,
+        routing: &Routing,
+    ) -> Result<Connector, String> {
+        if matches!(routing, Routing::Isolated) {
+            return Err("this API server is isolated from the network".into());
+        }
+        let proxy = forward_proxy(server, routing).cloned();
         let tls = verifier(&server.trust)?.map(|verifier| tls(server, verifier)).transpose()?;
         let expects_node = matches!(server.trust, Trust::Node { .. });
-        Ok(Connector { address: server.address.clone(), tls, expects_node, services, egress })
+        Ok(Connector { address: server.address.clone(), tls, expects_node, services, egress, proxy })
     }
 
     async fn connect(self) -> Result<Stream, ConnectError> {
@@ -60,12 +68,22 @@ impl Connector {
             Address::Endpoint { pod, .. } => *pod,
             address => address,
         };
+        let is_proxy = self.tls.is_none() && self.proxy.as_ref().is_some_and(Proxy::forwards_requests);
         let bytes: Box<dyn Tunnel> = match address {
             Address::Host(host, port) => open(&self.egress, Some(Network::Cluster), &host, port).await?,
-            Address::Url { host, port, network, .. } => open(&self.egress, network, &host, port).await?,
+            Address::Url { host, port, network, .. } => match &self.proxy {
+                None => open(&self.egress, network, &host, port).await?,
+                Some(proxy) => {
+                    let target = (!is_proxy).then_some((host.as_str(), port));
+                    let opened =
+                        tokio::time::timeout(DIAL_TIMEOUT, open_proxy(&self.egress, network, proxy, target)).await;
+                    let opened = opened.unwrap_or_else(|_| Err("i/o timeout".into()));
+                    opened.map_err(|why| ConnectError(format!("proxyconnect {proxy}: {why}")))?
+                }
+            },
             Address::Pod { kubelet, namespace, name, port } => {
-                let connector =
-                    Connector::new(&kubelet, self.services.clone(), self.egress.clone()).map_err(ConnectError)?;
+                let connector = Connector::new(&kubelet, self.services.clone(), self.egress.clone(), &Routing::Direct)
+                    .map_err(ConnectError)?;
                 let connection = Box::pin(connector.connect()).await?;
                 Box::new(port_forward::open(connection, &kubelet.authority(), (&namespace, &name), port).await?)
             }
@@ -73,7 +91,7 @@ impl Connector {
                 return Err(ConnectError("a service resolves to a service".into()));
             }
         };
-        let Some((tls, name)) = self.tls else { return Ok(Stream { bytes, has_http2: false }) };
+        let Some((tls, name)) = self.tls else { return Ok(Stream { bytes, has_http2: false, is_proxy }) };
         let handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.connect(name, bytes)).await;
         let stream = handshake.map_err(|_| ConnectError("net/http: TLS handshake timeout".into()))?;
         let stream = stream.map_err(|error| ConnectError(go_text(&error)))?;
@@ -81,7 +99,7 @@ impl Connector {
             return Err(ConnectError("the server at the address of the node has no certificate of a node".into()));
         }
         let has_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(Stream { bytes: Box::new(stream), has_http2 })
+        Ok(Stream { bytes: Box::new(stream), has_http2, is_proxy })
     }
 }
 
@@ -99,13 +117,17 @@ fn verifier(trust: &Trust) -> Result<Option<Verifier>, String> {
     Ok(Some(match trust {
         Trust::Plain => return Ok(None),
         Trust::Any => Verifier::accept_any(),
-        Trust::System => Verifier::new("system roots", &SYSTEM)
-            .map_err(|_| "tls: failed to verify certificate: x509: certificate signed by unknown authority")?,
+        Trust::System => system_verifier()?,
         Trust::Bundle(pem) => bundle(pem)?,
         Trust::Kubelet { authority, node } | Trust::Node { authority, node } => {
             bundle(authority)?.or_common_name(format!("system:node:{node}"))
         }
     }))
+}
+
+fn system_verifier() -> Result<Verifier, &'static str> {
+    Verifier::new("system roots", &SYSTEM_ROOTS)
+        .map_err(|_| "tls: failed to verify certificate: x509: certificate signed by unknown authority")
 }
 
 fn tls(server: &Server, verifier: Verifier) -> Result<Tls, String> {
@@ -121,6 +143,37 @@ fn tls(server: &Server, verifier: Verifier) -> Result<Tls, String> {
     let name = server.name();
     let parsed = ServerName::try_from(name.clone()).map_err(|_| format!("invalid host name {name:?}"))?;
     Ok((Arc::new(config).into(), parsed))
+}
+
+/// The proxy that `HTTPS_PROXY` or `HTTP_PROXY` selects. Servers inside the cluster have none.
+pub(super) fn forward_proxy<'a>(server: &Server, routing: &'a Routing) -> Option<&'a Proxy> {
+    let (Routing::Proxied(variables), Address::Url { host, port, .. }) = (routing, &server.address) else {
+        return None;
+    };
+    variables.proxy(server.trust != Trust::Plain, host, *port)
+}
+
+/// Connects to a forward proxy, and asks it for a tunnel if there is a `target`.
+async fn open_proxy(
+    egress: &EgressSelector,
+    network: Option<Network>,
+    proxy: &Proxy,
+    target: Option<(&str, u16)>,
+) -> Result<Box<dyn Tunnel>, String> {
+    let host = proxy.address().host().unwrap_or_default().trim_matches(['[', ']']);
+    let port = proxy.address().port_u16().unwrap_or_default();
+    let mut stream = open(egress, network, host, port).await.map_err(|error| error.0)?;
+    if proxy.has_tls() {
+        let server =
+            Server { address: Address::Host(host.into(), port), trust: Trust::System, identity: None, http2: false };
+        let (connector, name) = tls(&server, system_verifier()?)?;
+        stream = Box::new(connector.connect(name, stream).await.map_err(|error| go_text(&error))?);
+    }
+    if let Some((host, port)) = target {
+        let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+        proxy.open_tunnel(&mut stream, &host, port).await.map_err(|error| error.to_string())?;
+    }
+    Ok(stream)
 }
 
 /// Connects through the proxy of a network, or directly if it has none.

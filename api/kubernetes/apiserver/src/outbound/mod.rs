@@ -12,6 +12,7 @@ mod server;
 mod services;
 mod simulated;
 mod stream;
+mod system_roots;
 mod webhook;
 
 pub(crate) use client::Outbound;

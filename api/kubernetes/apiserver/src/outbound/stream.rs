@@ -13,11 +13,13 @@ pub(super) struct Stream {
     pub bytes: Box<dyn Tunnel>,
     /// Whether HTTP/2 was negotiated.
     pub has_http2: bool,
+    /// Whether the peer is a forward proxy, which needs the whole URL of a request.
+    pub is_proxy: bool,
 }
 
 impl Connection for Stream {
     fn connected(&self) -> Connected {
-        if self.has_http2 { Connected::new().negotiated_h2() } else { Connected::new() }
+        if self.has_http2 { Connected::new().negotiated_h2() } else { Connected::new().proxy(self.is_proxy) }
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use kelson_controllers::Election;
+use kelson_generic::egress::ProxyVariables;
 use kelson_scheduler::configuration::LeaderElection;
 use kelson_wire::kube::{Client, Kubeconfig, RestConfig};
 
@@ -20,6 +21,9 @@ pub fn kubeconfig(values: &FlagValues, file: &str) -> Result<RestConfig> {
     };
     if !master.is_empty() {
         context.config.server = if master.contains("://") { master } else { format!("https://{master}") };
+    }
+    if context.proxy.is_none() {
+        context.proxy = ProxyVariables::from_environment().proxy_for_url(&context.config.server).cloned();
     }
     Ok(context)
 }

@@ -99,18 +99,36 @@ impl Credentials {
 
 impl Proxy {
     /// Where the proxy listens.
-    pub(crate) fn address(&self) -> &Uri {
+    pub fn address(&self) -> &Uri {
         &self.address
     }
 
     /// Whether the connection to the proxy itself has TLS.
-    pub(crate) fn has_tls(&self) -> bool {
+    pub fn has_tls(&self) -> bool {
         self.protocol == Protocol::Https
+    }
+
+    /// Whether the proxy takes requests without TLS as they are, with their whole URL, instead of through a tunnel.
+    pub fn forwards_requests(&self) -> bool {
+        self.protocol != Protocol::Socks5
+    }
+
+    /// The value of `Proxy-Authorization` for such a request.
+    pub fn authorization(&self) -> Option<String> {
+        self.credentials.as_deref().map(Credentials::basic)
     }
 
     /// Makes a connection to the proxy a tunnel to a server that waits for its client to begin, as one with TLS does.
     /// The proxy resolves `host`, which has brackets if it is an IPv6 address.
-    pub(crate) async fn open_tunnel(&self, stream: &mut impl ByteStream, host: &str, port: u16) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// If the connection fails, or the proxy refuses.
+    pub async fn open_tunnel(
+        &self,
+        stream: &mut (impl AsyncRead + AsyncWrite + Send + Unpin),
+        host: &str,
+        port: u16,
+    ) -> io::Result<()> {
         let credentials = self.credentials.as_deref();
         if self.protocol == Protocol::Socks5 {
             let login = credentials.map(|credentials| (&credentials.user[..], &credentials.password[..]));
@@ -118,7 +136,7 @@ impl Proxy {
         }
 
         let target = format!("{host}:{port}");
-        let authorization = credentials.map(Credentials::basic);
+        let authorization = self.authorization();
         let mut headers = vec![("Host", target.as_str())];
         headers.extend(authorization.as_deref().map(|value| ("Proxy-Authorization", value)));
         request_tunnel(&mut BufReader::new(stream), &target, &headers).await.map_err(io::Error::other)

@@ -57,8 +57,8 @@ pub const FLAGS: &[Flag] = &[
     flag(Generic, "min-resync-period", Duration, "12h0m0s", Nothing, "Time after which all objects are handled again."),
 
     flag(Election, "leader-elect-resource-name", Text, "kube-controller-manager", Same, "Name of the lease."),
-    flag(Election, "enable-leader-migration", Bool, "false", Refused, "Shares controllers with a cloud-controller-manager."),
-    flag(Election, "leader-migration-config", Text, "", Refused, "File with these controllers."),
+    flag(Election, "enable-leader-migration", Bool, "false", Nothing, "Shares cloud controllers with a cloud-controller-manager; there are none."),
+    flag(Election, "leader-migration-config", Text, "", Refused, "File with other controllers to share."),
     flag(Serving, "secure-port", Int, "10257", Same, "Port for /healthz, /livez, /readyz and /metrics over HTTPS; 0: none."),
     flag(Authentication, "authentication-tolerate-lookup-failure", Bool, "false", Same, "Starts also if the CA of client certificates cannot be read from the cluster."),
 
@@ -114,7 +114,7 @@ pub const FLAGS: &[Flag] = &[
     flag(Controllers, "attach-detach-reconcile-sync-period", Duration, "1m0s", Nothing, "Time between two checks of attachments; they are watched."),
     flag(Controllers, "disable-attach-detach-reconcile-sync", Bool, "false", Nothing, "Omits these checks."),
     flag(Controllers, "pvclaimbinder-sync-period", Duration, "15s", Nothing, "Time between two checks of all claims; they are watched."),
-    flag(Controllers, "enable-hostpath-provisioner", Bool, "false", Refused, "Provides hostPath volumes."),
+    flag(Controllers, "enable-hostpath-provisioner", Bool, "false", Nothing, "Provides hostPath volumes."),
     flag(Controllers, "flex-volume-plugin-dir", Text, "/usr/libexec/kubernetes/kubelet-plugins/volume/exec/", Nothing, "Directory of FlexVolume drivers."),
     flag(Controllers, "pv-recycler-increment-timeout-nfs", Int32, "30", Nothing, "Setting of the reclaim policy Recycle."),
     flag(Controllers, "pv-recycler-minimum-timeout-hostpath", Int32, "60", Nothing, "Setting of the reclaim policy Recycle."),

@@ -93,6 +93,6 @@ mod tests {
     fn refused_flags_and_negative_times_are_errors() {
         let check = |line| check(&commandline::parse_line(controller_manager::PROGRAM, line));
         assert!(check("--enable-leader-migration=false --kube-api-qps=50 --concurrent_rc_syncs=2").is_ok());
-        assert!(check("--enable-leader-migration").is_err() && check("--node-monitor-period=-1s").is_err());
+        assert!(check("--leader-migration-config=file").is_err() && check("--node-monitor-period=-1s").is_err());
     }
 }

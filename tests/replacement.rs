@@ -1,6 +1,7 @@
 //! The real kube-controller-manager takes over a loaded cluster from ours, and gives it back: nothing is created,
 //! deleted or restarted twice. [`stored_objects`] has the exchange of the API servers.
 
+mod adopted;
 mod api_server;
 mod comparison;
 mod samples;

@@ -11,6 +11,7 @@ use crate::flags::embedded;
 
 /// Flags for what the server decides itself. A name that ends with a dash stands for all that begin with it.
 const OWNED: &[&str] = &[
+    "adopted-version",
     "advertise-address",
     "api-listen",
     "bind-address",

@@ -37,6 +37,7 @@ use Section::{
 /// All flags, by section.
 #[rustfmt::skip]
 pub const FLAGS: &[Flag] = &[
+    flag(Kelson, "adopted-version", Text, "", Same, "Set by kelson adopt: the release, as X.Y.Z, that /version reports unless the emulated version is newer. kubeadm cannot upgrade such a control plane or join it."),
     flag(Kelson, "api-listen", Address, "", Same, "Address and port to listen on, in place of --bind-address and --secure-port; port 0 picks a free one."),
     flag(Kelson, "kubeconfig", Text, "", Same, "A kubeconfig that gets the cluster's context, kelson. Empty: admin.kubeconfig in --cert-dir. Needs --manage-pki."),
     flag(Kelson, "log", Text, "", Same, "What to log, in place of --v: a level, or TARGET=LEVEL pairs separated by commas. Without both, kelson apiserver uses KELSON_LOG, or warn."),

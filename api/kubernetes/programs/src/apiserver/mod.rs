@@ -1,6 +1,7 @@
 //! `kelson apiserver`, and the program under the name `kube-apiserver`. Both take the flags of `flags.rs`.
 
 mod access;
+mod adopted;
 mod certificates;
 mod embedded;
 

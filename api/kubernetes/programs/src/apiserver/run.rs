@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kelson_common::tasks::Tasks;
+use kelson_generic::egress::{ProxyVariables, Routing};
 use kelson_kube::Gateway;
 use kelson_kube::interceptor::Interceptor;
 use kelson_kubectl::kubeconfig;
@@ -16,7 +17,7 @@ use tokio::net::TcpListener;
 
 use super::reload::CertificateFiles;
 use super::values::FlagValues;
-use super::{certificates, settings, store};
+use super::{adopted, certificates, settings, store};
 use crate::certificates::Certificates;
 use crate::envtest::{Components, faults};
 
@@ -49,7 +50,7 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let store = store::main(values)?;
     let config = kelson_kube::Config { flags: values.all(), ..config };
     let faults = if values.is_kelson() { None } else { faults::from_environment() };
-    let interceptor = faults.clone().map(|faults| faults as Arc<dyn Interceptor>);
+    let interceptor = faults.clone().map(|faults| faults as Arc<dyn Interceptor>).or_else(|| adopted::guard(values));
     let gateway = tokio::select! {
         started = start(values, store, config, interceptor) => started?,
         () = stop.cancelled() => return Ok(()),
@@ -124,11 +125,12 @@ async fn start(
     interceptor: Option<Arc<dyn Interceptor>>,
 ) -> Result<Gateway> {
     if values.is_kelson() {
-        return Gateway::start(store, config).await.context("API server");
+        return Gateway::start_with(store, config, interceptor).await.context("API server");
     }
     let deadline = tokio::time::Instant::now() + STORE_TIMEOUT;
+    let routing = Routing::Proxied(Arc::new(ProxyVariables::from_environment()));
     loop {
-        match Gateway::start_with(store.clone(), config.clone(), interceptor.clone()).await {
+        match routing.clone().scope(Gateway::start_with(store.clone(), config.clone(), interceptor.clone())).await {
             Ok(gateway) => {
                 gateway.wait_registered().await;
                 return Ok(gateway);

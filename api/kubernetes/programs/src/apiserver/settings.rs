@@ -9,7 +9,7 @@ use kelson_kube::{Config, Feature, LeadershipTimers, MetricFilter};
 
 use super::files::config_file;
 use super::values::FlagValues;
-use super::{access, certificates, features, serving, store};
+use super::{access, adopted, certificates, features, serving, store};
 use crate::certificates::Certificates;
 
 /// Open requests after a signal get this long to end. Watches and other streams end at once.
@@ -34,6 +34,7 @@ pub fn config(values: &FlagValues, managed: Option<&Certificates>, advertise: So
     let has_identity = !values.is_kelson() && gates.enabled(Feature::APIServerIdentity);
     Ok(Config {
         advertise,
+        version: adopted::version(values, gates.emulated_minor())?.unwrap_or(Config::default().version),
         features: gates,
         identity_host: has_identity.then(host_name).flatten(),
         leadership_timers: LeadershipTimers {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use clap::Args;
 use kelson_install::Destination;
-use kelson_install::adopt::{self, AdoptOptions};
+use kelson_install::adopt::{self, AdoptOptions, Risk};
 use kelson_process::interval;
 
 use crate::ssh::{SshFlags, named_destination};
@@ -15,13 +15,13 @@ pub struct AdoptFlags {
     /// One machine of the control plane [default: this one].
     #[arg(value_name = "[USER@]HOST")]
     machine: Option<Destination>,
-    /// Print what Kelson would not support, and change nothing.
+    /// Rehearse on a copy of the data, print the report, and change nothing.
     #[arg(long, conflicts_with = "revert")]
     dry_run: bool,
     /// Go back to etcd and Kubernetes' programs, with all writes.
     #[arg(long)]
     revert: bool,
-    /// How long a pod may take to become ready, and the store to copy etcd.
+    /// How long a pod may take to become ready, the rehearsal to end, and the store to copy etcd.
     #[arg(long, default_value = "5m", value_name = "DURATION", value_parser = interval::parse_positive)]
     ready_timeout: Duration,
     /// Give up a cut-over that stops writes for longer.
@@ -30,6 +30,9 @@ pub struct AdoptFlags {
     /// Cut over although other clients than the API servers use etcd. They get errors until the store has etcd's port.
     #[arg(long, conflicts_with = "revert")]
     ignore_clients: bool,
+    /// Continue despite these blockers of the report: disruption, managed or unrehearsed.
+    #[arg(long, value_name = "RISK", value_delimiter = ',', conflicts_with = "revert")]
+    accept: Vec<Risk>,
     /// Where ssh reaches a machine [default: the address of its member of etcd].
     #[arg(long, value_name = "NAME=[USER@]HOST", value_parser = named_destination)]
     host: Vec<(String, Destination)>,
@@ -41,11 +44,22 @@ pub struct AdoptFlags {
 }
 
 pub async fn run(flags: AdoptFlags) -> Result<()> {
-    let AdoptFlags { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, host, ssh, on_machine } =
-        flags;
+    let AdoptFlags {
+        machine,
+        dry_run,
+        revert,
+        ready_timeout,
+        max_pause,
+        ignore_clients,
+        accept,
+        host,
+        ssh,
+        on_machine,
+    } = flags;
     if let Some(request) = on_machine {
         return adopt::on_machine(request).await;
     }
     let ssh = ssh.into();
-    adopt::run(AdoptOptions { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, host, ssh }).await
+    adopt::run(AdoptOptions { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, accept, host, ssh })
+        .await
 }

@@ -11,6 +11,7 @@
 //! | [`envtest`] | `KELSON_ENVTEST`, `KELSON_FAULTS`, and the version that envtest gets |
 //! | [`components`] | the settings with which the components form one cluster |
 //! | [`certificates`] | the certificates and kubeconfigs of such a cluster |
+//! | [`rehearsal`] | the API server and the controllers on a copy of a cluster's data |
 //! | [`node_tokens`] | join tokens that admission cannot refuse |
 //!
 //! This crate is internal: its items can change in any release.
@@ -22,6 +23,7 @@ pub mod envtest;
 pub mod flags;
 pub mod node_tokens;
 pub mod nodesim;
+pub mod rehearsal;
 pub mod scheduler;
 pub mod scheduler_status;
 pub mod standalone;

@@ -9,7 +9,7 @@ use kelson_process::progress::count;
 use serde_json::Value;
 
 use super::machine::{Bundle, Machine};
-use super::protocol::{Facts, Finding, Member, Operation, Phase, Record};
+use super::protocol::{Facts, Finding, Member, Operation, Phase, Record, Risk};
 use super::steps::{Machines, Steps};
 use crate::remote::machine::ClusterLock;
 use crate::remote::ssh::{Destination, Ssh, SshOptions};
@@ -24,6 +24,7 @@ pub struct AdoptOptions {
     pub ready_timeout: Duration,
     pub max_pause: Duration,
     pub ignore_clients: bool,
+    pub accept: Vec<Risk>,
     pub host: Vec<(String, Destination)>,
     pub ssh: SshOptions,
 }
@@ -114,7 +115,7 @@ impl ControlPlane {
             return Ok(());
         }
         if !options.revert {
-            self.report(phase).await?;
+            self.report(phase, &options.accept).await?;
         }
         if options.dry_run {
             return Ok(());
@@ -143,7 +144,7 @@ impl ControlPlane {
     }
 
     /// Fails if there is a blocker. An adoption that has begun has passed the checks of the machines and the objects.
-    async fn report(&self, phase: Option<Phase>) -> Result<()> {
+    async fn report(&self, phase: Option<Phase>, accepted: &[Risk]) -> Result<()> {
         let mut findings: BTreeMap<Finding, Vec<&str>> = BTreeMap::new();
         for (position, machine) in self.machines.iter().enumerate() {
             let mut checks = vec![("checking flags and files", Operation::CheckPrograms)];
@@ -151,7 +152,7 @@ impl ControlPlane {
                 checks.push(("checking health, ports and disk", Operation::CheckMachine));
             }
             if phase.is_none() && position == 0 {
-                checks.push(("checking resources and stored objects", Operation::CheckCluster));
+                checks.push(("rehearsing on a copy of the data", Operation::CheckCluster));
             }
             for (what, check) in checks {
                 let found: Vec<Finding> = step(machine.name(), what, machine.call(check, &self.members)).await?;
@@ -178,12 +179,9 @@ impl ControlPlane {
         };
         println!("Kubernetes 1.{} on {}: {state}", self.facts[0].minor, names.join(", "));
         for (finding, names) in &findings {
-            match finding {
-                Finding::Blocker(text) => println!("blocker: {}: {text}", names.join(", ")),
-                Finding::Warning(text) => println!("warning: {}: {text}", names.join(", ")),
-            }
+            println!("{}", finding.line(&names.join(", "), accepted));
         }
-        let blockers = findings.keys().filter(|finding| matches!(finding, Finding::Blocker(_))).count();
+        let blockers = findings.keys().filter(|finding| finding.blocks(accepted)).count();
         ensure!(blockers == 0, "the report has {}, so nothing was changed", count(blockers as u64, "blocker"));
         println!("Nothing blocks the adoption.");
         Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, ensure};
 
+use super::etcd_flags;
 use super::protocol::{Layout, Member, Program};
 use super::static_pod::{StaticPod, minor_of, split_flag};
 
@@ -68,6 +69,10 @@ impl Planner<'_> {
                     let version = format!("1.{}", pod.image_minor()?);
                     pod.set_flag("emulated-version", &version)?;
                 }
+                if name == API_SERVER {
+                    let release = pod.image_release()?;
+                    pod.set_flag("adopted-version", &release)?;
+                }
                 pod.run_kelson(self.program, name)?;
             }
             manifests.insert(name, Manifest { pod, is_active: true });
@@ -111,20 +116,7 @@ impl Planner<'_> {
     /// The pod of etcd with the flags for Kelson's store.
     fn store(&self) -> Result<StaticPod> {
         let mut pod = self.original(ETCD)?;
-        // etcd 3.6 has renamed these flags of 3.5.
-        for word in pod.command() {
-            let (old, value) = split_flag(&word);
-            let value = if word.contains('=') { value } else { "true" };
-            match old.strip_prefix("experimental-") {
-                Some("initial-corrupt-check") => {
-                    pod.replace_flag(old, "feature-gates", &format!("InitialCorruptCheck={value}"))?;
-                }
-                Some(name) if kelson_store::FLAGS.iter().any(|flag| flag.name == name) => {
-                    pod.replace_flag(old, name, value)?;
-                }
-                _ => {}
-            }
-        }
+        etcd_flags::translate(&mut pod)?;
 
         // The data directory and the advertised URL stay, because etcd's runbooks and kubeadm rely on them.
         let own = pod.required_flag("listen-peer-urls")?.to_owned();

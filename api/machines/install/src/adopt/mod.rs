@@ -7,6 +7,7 @@
 //! | `machine`, `machine.sh` | copies this program to a machine, and calls it there |
 //! | `protocol`, `agent` | the operations, and the side of the machine that carries them out |
 //! | `static_pod`, `layout` | reversible changes of a manifest; the manifests of each stage |
+//! | `etcd_flags` | the settings of etcd 3.5 and 3.6 as flags of the store |
 //!
 //! Invariants:
 //!
@@ -21,6 +22,7 @@
 
 mod agent;
 mod command;
+mod etcd_flags;
 mod layout;
 mod machine;
 mod protocol;
@@ -31,3 +33,4 @@ mod tests;
 
 pub use agent::on_machine;
 pub use command::{AdoptOptions, run};
+pub use protocol::Risk;

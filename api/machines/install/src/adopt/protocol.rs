@@ -56,7 +56,72 @@ pub struct Facts {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Finding {
     Blocker(String),
+    /// A blocker, unless the user accepts it.
+    Risk(Risk, String),
     Warning(String),
+    /// What was checked, and what was not.
+    Note(String),
+}
+
+/// A value of `--accept`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Risk {
+    /// Kelson's controllers would delete or restart something.
+    Disruption,
+    /// Another tool manages the machines of the control plane.
+    Managed,
+    /// The rehearsal could not run to its end.
+    Unrehearsed,
+}
+
+impl Risk {
+    pub fn name(self) -> &'static str {
+        match self {
+            Risk::Disruption => "disruption",
+            Risk::Managed => "managed",
+            Risk::Unrehearsed => "unrehearsed",
+        }
+    }
+}
+
+impl std::str::FromStr for Risk {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Risk, String> {
+        let all = [Risk::Disruption, Risk::Managed, Risk::Unrehearsed];
+        let found = all.into_iter().find(|risk| risk.name() == name);
+        found.ok_or_else(|| format!("expected one of {}", all.map(Risk::name).join(", ")))
+    }
+}
+
+impl Finding {
+    pub fn blocks(&self, accepted: &[Risk]) -> bool {
+        match self {
+            Finding::Blocker(_) => true,
+            Finding::Risk(risk, _) => !accepted.contains(risk),
+            Finding::Warning(_) | Finding::Note(_) => false,
+        }
+    }
+
+    pub fn line(&self, machines: &str, accepted: &[Risk]) -> String {
+        match self {
+            Finding::Blocker(text) => format!("blocker: {machines}: {text}"),
+            Finding::Risk(risk, text) if self.blocks(accepted) => {
+                format!("blocker: {machines}: {text} (to continue, add --accept {})", risk.name())
+            }
+            Finding::Risk(_, text) | Finding::Warning(text) => format!("warning: {machines}: {text}"),
+            Finding::Note(text) => format!("note: {text}"),
+        }
+    }
+}
+
+/// Names for the text of a finding.
+pub fn enumerate(names: &[String]) -> String {
+    const MAX_NAMES: usize = 100;
+    match names.split_at_checked(MAX_NAMES) {
+        Some((shown, rest @ [_, ..])) => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
 }
 
 /// The copy of the running program on a machine.
@@ -92,7 +157,7 @@ pub enum Operation {
     CheckPrograms,
     /// Returns findings about the health, the ports and the disk.
     CheckMachine,
-    /// Returns findings about the served resources and the stored objects.
+    /// Returns findings about the served resources, the stored objects, and what the controllers would do.
     CheckCluster,
     /// Fails unless the three programs and the member that they use are ready now.
     CheckReady,

@@ -31,6 +31,12 @@ struct Changes {
     flags: BTreeMap<String, Option<String>>,
     /// Whether a later step restarts the pod.
     interim: bool,
+    /// Words of the command with their positions, in the order of their removal.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    removed_flags: Vec<(usize, String)>,
+    /// The same for entries of `env`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    removed_variables: Vec<(usize, Value)>,
 }
 
 /// A pod whose first container has a command.
@@ -93,8 +99,40 @@ impl StaticPod {
     /// The minor version in a tag such as `v1.34.3`.
     pub fn image_minor(&self) -> Result<u32> {
         let image = self.container().image();
-        let tag = image.split('@').next().and_then(|name| name.rsplit(':').next());
-        tag.and_then(minor_of).with_context(|| format!("the image {image} needs a tag with its version"))
+        minor_of(self.image_tag()).with_context(|| format!("the image {image} needs a tag with its version"))
+    }
+
+    /// The `1.34.3` of a tag such as `v1.34.3-vendor.1`.
+    pub fn image_release(&self) -> Result<String> {
+        let rest = self.image_tag().split('.').nth(2).unwrap_or_default();
+        let patch = rest.split(|letter: char| !letter.is_ascii_digit()).next().and_then(|digits| digits.parse().ok());
+        Ok(format!("1.{}.{}", self.image_minor()?, patch.unwrap_or(0_u32)))
+    }
+
+    fn image_tag(&self) -> &str {
+        self.container().image().split('@').next().and_then(|name| name.rsplit(':').next()).unwrap_or_default()
+    }
+
+    /// The value of an environment variable, unless it is empty.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        let entry = self.container().env().iter().rfind(|entry| entry.name() == name)?;
+        Some(entry.value()).filter(|value| !value.is_empty())
+    }
+
+    /// Replaces each `$(NAME)` whose variable has a value in the manifest.
+    pub fn expand(&self, text: &str) -> String {
+        let known = self.container().env().iter().rev().filter(|entry| !entry.value().is_empty());
+        known.fold(text.to_owned(), |text, entry| text.replace(&format!("$({})", entry.name()), entry.value()))
+    }
+
+    /// The flags, with the paths that their files have on the machine.
+    pub fn host_arguments(&self) -> Vec<String> {
+        let translate = |word: String| {
+            let (name, value) = split_flag(&word);
+            let translated = self.host_path(value).map(|path| format!("--{name}={}", path.display()));
+            translated.unwrap_or(word)
+        };
+        self.command().iter().skip(1).map(|word| translate(self.expand(word))).collect()
     }
 
     /// Where the machine has a path of the container; `None` outside of the mounted folders.
@@ -135,14 +173,10 @@ impl StaticPod {
         self.record(|changes| changes.interim = true)
     }
 
+    /// Puts `--name=value` in the place of that flag, or at the end.
     pub fn set_flag(&mut self, name: &str, value: &str) -> Result<()> {
-        self.replace_flag(name, name, value)
-    }
-
-    /// Puts `--name=value` in the place of the flag `old`, or at the end.
-    pub fn replace_flag(&mut self, old: &str, name: &str, value: &str) -> Result<()> {
         let mut words = self.command();
-        let is_concerned = |word: &String| [old, name].contains(&split_flag(word).0);
+        let is_concerned = |word: &String| split_flag(word).0 == name;
         let count = words.iter().filter(|word| is_concerned(word)).count();
         ensure!(count <= 1, "the pod {} has --{name} more than once: leave one", self.name());
 
@@ -158,6 +192,30 @@ impl StaticPod {
         self.record(|changes| {
             changes.flags.entry(name.into()).or_insert(replaced);
         })
+    }
+
+    /// Removes the first occurrence of a flag that has not been set.
+    pub fn remove_flag(&mut self, name: &str) -> Result<()> {
+        let mut words = self.command();
+        let Some(position) = words.iter().position(|word| split_flag(word).0 == name) else { return Ok(()) };
+        let removed = words.remove(position);
+        self.set_command(words);
+        self.record(|changes| changes.removed_flags.push((position, removed)))
+    }
+
+    /// Removes the first occurrence of an environment variable.
+    pub fn remove_variable(&mut self, name: &str) -> Result<()> {
+        let Some(position) = self.container().env().iter().position(|entry| entry.name() == name) else {
+            return Ok(());
+        };
+        let mut entries = self.variables();
+        let removed = entries.remove(position);
+        *self.container_mut().env_mut() = entries.into_iter().collect();
+        self.record(|changes| changes.removed_variables.push((position, removed)))
+    }
+
+    fn variables(&self) -> Vec<Value> {
+        self.container().env().iter().map(|entry| entry.json().clone()).collect()
     }
 
     /// Runs Kelson under `name`. The image stays, with tools such as `etcdctl`; it need not have a C library.
@@ -179,7 +237,7 @@ impl StaticPod {
 
     /// The pod without the recorded changes.
     pub fn original(&self) -> Result<StaticPod> {
-        let Changes { program, flags, .. } = self.changes()?;
+        let Changes { program, flags, removed_flags, removed_variables, .. } = self.changes()?;
         let mut pod = self.clone();
         let restore = |word: String| flags.get(split_flag(&word).0).cloned().unwrap_or(Some(word));
         let mut words: Vec<String> = self.command().into_iter().filter_map(restore).collect();
@@ -194,7 +252,11 @@ impl StaticPod {
                 remove(container, &["env"]);
             }
         }
-        pod.set_command(words);
+        pod.set_command(put_back(words, removed_flags));
+        if !removed_variables.is_empty() {
+            let entries = put_back(pod.variables(), removed_variables);
+            *pod.container_mut().env_mut() = entries.into_iter().collect();
+        }
 
         let metadata = pod.0.metadata_mut();
         metadata.annotations_mut().remove(ANNOTATION);
@@ -234,6 +296,13 @@ pub fn split_flag(word: &str) -> (&str, &str) {
 pub fn minor_of(version: &str) -> Option<u32> {
     let rest = version.trim_start_matches("kube=").trim_start_matches('v').strip_prefix("1.")?;
     rest.split('.').next()?.parse().ok()
+}
+
+fn put_back<T>(mut list: Vec<T>, removed: Vec<(usize, T)>) -> Vec<T> {
+    for (position, item) in removed.into_iter().rev() {
+        list.insert(position.min(list.len()), item);
+    }
+    list
 }
 
 fn remove(object: &mut impl Object, keys: &[&str]) {

@@ -17,7 +17,7 @@ use super::steps::{Machines, Steps};
 const MACHINES: usize = 3;
 const LAYOUTS: [Layout; 4] = [Layout::Original, Layout::Relayed, Layout::Adopted, Layout::Leaving];
 
-fn pod(name: &str, flags: &str) -> StaticPod {
+pub(super) fn pod(name: &str, flags: &str) -> StaticPod {
     let container = json!({
         "name": name,
         "image": format!("registry.example:5000/{name}:v1.33.2@sha256:00"),
@@ -32,7 +32,7 @@ fn pod(name: &str, flags: &str) -> StaticPod {
 }
 
 /// A machine with etcd 3.5.
-fn kubeadm(number: usize) -> Manifests {
+pub(super) fn kubeadm(number: usize) -> Manifests {
     let host = format!("https://[2001:db8::{number}]");
     let flags = format!(
         "--advertise-client-urls={host}:2379 --data-dir=/var/lib/etcd --experimental-initial-corrupt-check=true \
@@ -50,13 +50,13 @@ fn kubeadm(number: usize) -> Manifests {
     KUBERNETES.into_iter().chain([ETCD]).map(manifest).collect()
 }
 
-fn plan<T>(present: &Manifests, derive: impl FnOnce(Planner<'_>) -> T) -> T {
+pub(super) fn plan<T>(present: &Manifests, derive: impl FnOnce(Planner<'_>) -> T) -> T {
     let program = Program { folder: "/opt/kelson/adopt-0".into(), loader: "/lib/ld.so".into() };
     let members: Vec<Member> = (0..MACHINES).map(|number| member_of(&kubeadm(number)[ETCD].pod).unwrap()).collect();
     derive(Planner { present, program: &program, members: &members })
 }
 
-fn arrange(present: &Manifests, layout: Layout) -> Result<Manifests> {
+pub(super) fn arrange(present: &Manifests, layout: Layout) -> Result<Manifests> {
     plan(present, |planner| planner.arrange(layout))
 }
 

@@ -6,31 +6,19 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use kelson_kube::FeatureGates;
-use kelson_programs::apiserver::trial::{self, ApiTrial};
+use kelson_programs::apiserver::trial;
 use kelson_programs::standalone::trial::{of_controller_manager, of_scheduler};
 use kelson_wire::pb::etcdserverpb::{AlarmRequest, AlarmResponse};
 
 use super::local::{LocalMachine, MANIFESTS};
-use super::pods;
+use super::{pods, settings};
 use crate::adopt::layout::{
     API_SERVER, CLIENT_PORT, CONTROLLER_MANAGER, Direction, ETCD, KUBERNETES, METRICS_PORT, PEER_PORT, SCHEDULER,
-    TLS_FLAGS, host_and_port,
+    host_and_port,
 };
 use crate::adopt::protocol::Finding::{self, Blocker, Warning};
 use crate::adopt::protocol::Layout;
-use crate::adopt::static_pod::{StaticPod, split_flag};
-
-/// Flags of etcd that hide its settings, keep data elsewhere, or restrict clients in a way that a relay cannot.
-const REFUSED_FLAGS: [&str; 8] = [
-    "client-cert-allowed-hostname",
-    "client-crl-file",
-    "config-file",
-    "cors",
-    "force-new-cluster",
-    "host-whitelist",
-    "listen-client-http-urls",
-    "wal-dir",
-];
+use crate::adopt::static_pod::StaticPod;
 
 pub async fn of_programs(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
     let minor = local.manifests[API_SERVER].pod.image_minor()?;
@@ -45,18 +33,28 @@ pub async fn of_programs(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
         Err(error) => return Ok(vec![Blocker(format!("{error:#}"))]),
     };
 
-    let mut findings = of_store(local, &adopted[ETCD].pod);
+    let mut findings = settings::of_store(&local.etcd, &adopted[ETCD].pod);
+    findings.extend(settings::of_api_server(&adopted[API_SERVER].pod));
+    for name in KUBERNETES.into_iter().chain([ETCD]) {
+        findings.extend(settings::of_variables(&planner.original(name)?));
+    }
     findings.extend(check_store_urls(local, &adopted[API_SERVER].pod).err().map(blocker));
     let scratch = tempfile::tempdir()?;
     for name in KUBERNETES {
-        let pod = &adopted[name].pod;
+        let arguments = adopted[name].pod.host_arguments();
+        let warn = |warnings: Vec<String>| {
+            findings.extend(warnings.iter().map(|warning| Warning(format!("{name}: {warning}"))));
+        };
         let tried = match name {
-            CONTROLLER_MANAGER => of_controller_manager(&host_arguments(pod)),
-            SCHEDULER => of_scheduler(&host_arguments(pod)),
-            _ => try_api_server(pod, scratch.path()).await.map(|trial| trial.warnings),
+            CONTROLLER_MANAGER => of_controller_manager(&arguments).map(warn),
+            SCHEDULER => of_scheduler(&arguments).map(warn),
+            _ => match trial::check_flags(&arguments).map(warn) {
+                Ok(()) => trial::start(&arguments, &scratch.path().join("audit.log")).await,
+                refused => refused,
+            },
         };
         match tried {
-            Ok(warnings) => findings.extend(warnings.iter().map(|warning| Warning(format!("{name}: {warning}")))),
+            Ok(()) => {}
             Err(error) if has_moved_file(&local.manifests[name].pod.original()?, &error) => {
                 findings.push(Warning(format!("{name}: only its pod can read all its files: {error:#}")));
             }
@@ -68,21 +66,6 @@ pub async fn of_programs(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
 
 fn blocker(error: anyhow::Error) -> Finding {
     Blocker(format!("{error:#}"))
-}
-
-fn of_store(local: &LocalMachine<'_>, store: &StaticPod) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for flag in REFUSED_FLAGS.iter().filter(|flag| local.etcd.flag(flag).is_some()) {
-        findings.push(Blocker(format!("etcd: --{flag} is not adopted: remove it, or use `kelson migrate`")));
-    }
-    for flag in TLS_FLAGS.iter().filter(|flag| local.etcd.flag(flag).is_some()) {
-        findings.push(Warning(format!("etcd: --{flag} does not apply from the cut-over until the store has moved")));
-    }
-    match kelson_store::check_flags(&store.command()[1..]) {
-        Ok(idle) => findings.extend(idle.iter().map(|flag| Warning(format!("etcd: Flag --{flag} has no effect here")))),
-        Err(why) => findings.push(Blocker(format!("etcd: {why}"))),
-    }
-    findings
 }
 
 fn check_store_urls(local: &LocalMachine<'_>, api_server: &StaticPod) -> Result<()> {
@@ -97,27 +80,12 @@ fn check_store_urls(local: &LocalMachine<'_>, api_server: &StaticPod) -> Result<
     Ok(())
 }
 
-/// The flags of a pod, with the paths that their files have on the machine.
-fn host_arguments(pod: &StaticPod) -> Vec<String> {
-    let translate = |word: String| {
-        let (name, value) = split_flag(&word);
-        let translated = pod.host_path(value).map(|path| format!("--{name}={}", path.display()));
-        translated.unwrap_or(word)
-    };
-    pod.command().into_iter().skip(1).map(translate).collect()
-}
-
 /// Whether a start has failed at a path that is another one on the machine, for example one in a configuration file.
 fn has_moved_file(pod: &StaticPod, error: &anyhow::Error) -> bool {
     let text = format!("{error:#}");
     let is_moved = |path: &&str| pod.host_path(path).as_deref() != Some(Path::new(path));
     let mounts = pod.container().volume_mounts().iter().map(|mount| mount.mount_path());
     mounts.filter(is_moved).any(|path| text.split([' ', '"', ':']).any(|word| Path::new(word).starts_with(path)))
-}
-
-/// `scratch` gets the audit log.
-pub async fn try_api_server(pod: &StaticPod, scratch: &Path) -> Result<ApiTrial> {
-    trial::start(&host_arguments(pod), &scratch.join("audit.log")).await
 }
 
 pub async fn of_machine(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {

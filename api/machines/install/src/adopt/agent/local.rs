@@ -20,7 +20,7 @@ use crate::adopt::static_pod::StaticPod;
 
 /// The kubelet's folder.
 pub const MANIFESTS: &str = "/etc/kubernetes/manifests";
-const ADMINISTRATOR: &str = "/etc/kubernetes/admin.conf";
+pub const ADMINISTRATOR: &str = "/etc/kubernetes/admin.conf";
 const STATE: &str = "/etc/kubernetes/kelson";
 const RECORD: &str = "/etc/kubernetes/kelson/record.json";
 /// The manifests as they were before the adoption.

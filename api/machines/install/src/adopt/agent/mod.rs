@@ -6,16 +6,24 @@
 //! | `data` | hands etcd's data directory and peer URL over to the store, and back |
 //! | `pods`, `drain` | stops and starts static pods, and waits for them |
 //! | `migration`, `restore` | both cut-overs; etcd's data directory for the way back |
-//! | `checks`, `resources` | the findings of the report |
+//! | `checks`, `settings` | the findings about one machine, and about its flags and variables |
+//! | `cluster`, `resources` | the findings about what the cluster relies on, and what it serves |
+//! | `rehearsal`, `data_copy` | what Kelson's controllers would do, on a copy of the data |
 
 mod checks;
+mod cluster;
 mod data;
+mod data_copy;
 mod drain;
 mod local;
 mod migration;
 mod pods;
+mod rehearsal;
 mod resources;
 mod restore;
+mod settings;
+#[cfg(test)]
+mod tests;
 
 use anyhow::Result;
 use futures_util::future::LocalBoxFuture;
@@ -41,7 +49,7 @@ async fn operate(request: Request) -> Result<Value> {
         Operation::ListMembers => json!(migration::hosts(&local()?).await?),
         Operation::CheckPrograms => json!(checks::of_programs(&local()?).await?),
         Operation::CheckMachine => json!(checks::of_machine(&local()?).await?),
-        Operation::CheckCluster => json!(resources::check(&local()?).await?),
+        Operation::CheckCluster => json!(rehearsal::check(&local()?).await?),
         Operation::CheckReady => json!(pods::check_ready(&local()?).await?),
         Operation::CheckStore => json!(pods::check_store(&local()?).await?),
         Operation::CheckImage => json!(restore::check_image(&local()?).await?),

@@ -162,6 +162,11 @@ impl<'a> ResourceClient<'a> {
         self.delete_with(object, &json!({"preconditions": {"uid": object.uid}})).await
     }
 
+    /// Deletes an object because of its content. The write fails with a conflict if the object has changed.
+    pub(crate) async fn delete_if_unchanged(self, object: &ObjectMeta) -> Result<(), Error> {
+        self.delete_with(object, &json!({"preconditions": guard(object)})).await
+    }
+
     /// Deletes an object with these `DeleteOptions`. It is no error if the object does not exist.
     pub(crate) async fn delete_with(self, object: &ObjectMeta, options: &Value) -> Result<(), Error> {
         or_absent(self.client.delete(self.gvr, &object.namespace, &object.name, options).await.map_err(Error::from))

@@ -13,11 +13,11 @@ use serde_json::{Value, json};
 
 use super::informers::{StorageInformers, is_claim};
 use super::matching;
-use crate::control;
+use super::migration::{self, MIGRATED_TO};
 use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::{Events, Notice};
-use crate::view::{AnyObject, StorageClass, Volume, VolumeClaim};
+use crate::view::{AnyObject, Migration, StorageClass, Volume, VolumeClaim};
 
 /// Interval of the checks of a volume whose claim is not in the cache. Kubernetes checks all volumes this often.
 const RESYNC_PERIOD: Duration = Duration::from_secs(15);
@@ -33,19 +33,6 @@ pub(super) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Annotation of claims with the provisioner that creates their volume.
 pub(super) const PROVISIONER: &str = "volume.kubernetes.io/storage-provisioner";
 const PROVISIONER_BETA: &str = "volume.beta.kubernetes.io/storage-provisioner";
-
-/// Annotation of claims and volumes of a built-in provisioner, with the CSI driver that handles them.
-const MIGRATED_TO: &str = "pv.kubernetes.io/migrated-to";
-/// Provisioners that were built into Kubernetes, and the CSI drivers that have taken their place.
-const MIGRATED: [(&str, &str); 7] = [
-    ("kubernetes.io/aws-ebs", "ebs.csi.aws.com"),
-    ("kubernetes.io/azure-disk", "disk.csi.azure.com"),
-    ("kubernetes.io/azure-file", "file.csi.azure.com"),
-    ("kubernetes.io/cinder", "cinder.csi.openstack.org"),
-    ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io"),
-    ("kubernetes.io/portworx-volume", "pxd.portworx.com"),
-    ("kubernetes.io/vsphere-volume", "csi.vsphere.vmware.com"),
-];
 
 /// Step for a claim.
 #[derive(Debug)]
@@ -133,7 +120,7 @@ fn unbound_step(claim: &VolumeClaim, around: &Surroundings<'_>) -> ClaimStep {
             let message = format!("storageclass.storage.k8s.io {:?} not found", claim.class());
             ClaimStep::Pending(Some(Notice::warning("ProvisioningFailed", message)))
         }
-        Some(class) if let Some((_, driver)) = MIGRATED.iter().find(|(name, _)| *name == class.provisioner) => {
+        Some(class) if let Some(driver) = Migration::driver_of(&class.provisioner) => {
             ClaimStep::Provision(driver.to_string())
         }
         Some(class) if class.provisioner.starts_with("kubernetes.io/") => {
@@ -266,6 +253,12 @@ impl VolumeBinder {
         self.storage.context.api(gvr).patch_part(meta, part, &patch).await
     }
 
+    /// Applies [`migration::handover`], and returns the current object.
+    async fn hand_over<T: Keyed>(&self, gvr: &Gvr, object: Arc<T>, provisioner_keys: &[&str]) -> Result<Arc<T>, Error> {
+        let Some(patch) = migration::handover(object.meta(), provisioner_keys) else { return Ok(object) };
+        self.patch::<T>(gvr, object.meta(), "", patch).await.map(Arc::new)
+    }
+
     async fn set_phase(&self, volume: &Volume, phase: &str, message: &str) -> Result<(), Error> {
         if volume.status.phase != phase {
             let message = Some(message).filter(|message| !message.is_empty());
@@ -340,10 +333,7 @@ impl VolumeBinder {
         if !provisions || annotations.get(PROVISIONER).is_some_and(|known| known == provisioner) {
             return self.set_claim_phase(claim, "Pending").await;
         }
-        let mut patch = json!({"metadata": {"annotations": {PROVISIONER: provisioner, PROVISIONER_BETA: provisioner}}});
-        if self.storage.classes.get(claim.class()).is_some_and(|class| class.provisioner != provisioner) {
-            AnyObject::of_mut(&mut patch).metadata_mut().annotations_mut().insert(MIGRATED_TO, provisioner);
-        }
+        let patch = json!({"metadata": {"annotations": {PROVISIONER: provisioner, PROVISIONER_BETA: provisioner}}});
         let written = self.patch::<VolumeClaim>(&Gvr::VOLUME_CLAIMS, &claim.metadata, "", patch).await?;
         let message = format!(
             "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
@@ -454,8 +444,7 @@ impl VolumeBinder {
                 // Only the object goes: the path names a folder of a node, not of this machine.
                 None if volume.status.phase == "Released" && host_path_to_delete(volume).is_some() => {
                     // The policy or the claim can have changed since.
-                    let options = json!({"preconditions": control::guard(meta)});
-                    self.storage.context.api(&Gvr::VOLUMES).delete_with(meta, &options).await
+                    self.storage.context.api(&Gvr::VOLUMES).delete_if_unchanged(meta).await
                 }
                 None => self.set_phase(volume, "Released", "").await,
                 Some(notice) => {
@@ -474,9 +463,11 @@ impl Controller for VolumeBinder {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         if is_claim(key) {
             if let Some(claim) = self.storage.claims.get(key) {
+                let claim = self.hand_over(&Gvr::VOLUME_CLAIMS, claim, &[PROVISIONER, PROVISIONER_BETA]).await?;
                 self.sync_claim(&claim).await?;
             }
         } else if let Some(volume) = self.storage.volumes.get(key) {
+            let volume = self.hand_over(&Gvr::VOLUMES, volume, &[PROVISIONED_BY]).await?;
             let claim = self.claim_of(&volume).await?;
             self.sync_volume(&volume, claim.as_deref()).await?;
             // A claim that is created and deleted between two lists of the cache causes no event.

@@ -5,12 +5,17 @@ use std::time::Duration;
 
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
+use serde_json::json;
 
 use super::informers::StorageInformers;
+use crate::control;
 use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-use crate::view::VolumeClaim;
+use crate::view::{Migration, VolumeClaim};
+
+/// Annotation of a claim with an in-tree volume. The CSI driver resizes the volume only if this names it.
+const RESIZER: &str = "volume.kubernetes.io/storage-resizer";
 
 /// The expansion controller. Its keys are those of claims.
 pub(super) struct Expansion {
@@ -33,8 +38,8 @@ impl Expansion {
             events: Events::new(&storage.context.client, "volume_expand"),
         });
         this.on_change(&storage.claims, |this, delta| {
-            let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return };
-            if new.requested() > old.requested() && wants_more(new) {
+            let Some(new) = delta.new.as_ref().filter(|new| wants_more(new)) else { return };
+            if delta.old.as_ref().is_none_or(|old| new.requested() > old.requested() || !wants_more(old)) {
                 this.queue.add(new.metadata.key().into());
             }
         });
@@ -46,10 +51,22 @@ queued!(Expansion, "volume expansion");
 
 impl Controller for Expansion {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        if let Some(claim) = self.storage.claims.get(key).filter(|claim| wants_more(claim)) {
-            let message = "waiting for an external controller to expand this PVC";
-            self.events.normal(&Gvr::VOLUME_CLAIMS, &claim.metadata, "ExternalExpanding", message);
-        }
+        let Some(claim) = self.storage.claims.get(key).filter(|claim| wants_more(claim)) else { return Ok(None) };
+        let meta = &claim.metadata;
+        let volume = self.storage.volumes.get(&claim.spec.volume_name).filter(|volume| volume.is_for(meta));
+        let volume = volume.ok_or_else(|| Error::Pending(format!("no volume is bound to the claim {key}")))?;
+        let message = match volume.spec.in_tree.as_ref().and_then(|source| source.migration()) {
+            Some(Migration { plugin, driver }) => {
+                // The controller's default role may write only the status, which also accepts annotations.
+                let mut metadata = control::guard(meta);
+                metadata.annotations_mut().insert(RESIZER, driver);
+                let patch = json!({"metadata": metadata});
+                self.storage.context.api(&Gvr::VOLUME_CLAIMS).patch_status(meta, &patch).await?;
+                format!("CSI migration enabled for {plugin}; waiting for external resizer to expand the pvc")
+            }
+            None => "waiting for an external controller to expand this PVC".into(),
+        };
+        self.events.normal(&Gvr::VOLUME_CLAIMS, meta, "ExternalExpanding", &message);
         Ok(None)
     }
 }

@@ -8,6 +8,7 @@ mod ephemeral;
 mod expansion;
 mod informers;
 mod matching;
+mod migration;
 mod protection;
 mod simulated;
 mod unused;
@@ -16,7 +17,7 @@ use std::sync::Arc;
 
 use crate::controller::{Controller, start};
 use crate::startup::{Informers, Startup, WORKERS, reads};
-use attachment::Attachments;
+pub(crate) use attachment::Attachments;
 use attributes_class::AttributesClassProtection;
 pub(crate) use binder::VolumeBinder;
 use ephemeral::EphemeralVolumes;

@@ -17,6 +17,7 @@ use super::binder::{PROVISIONED_BY, PROVISIONER, SELECTED_NODE};
 use super::cloud_disks::{self, DiskDriver};
 use super::expansion::wants_more;
 use super::informers::{StorageInformers, is_claim};
+use crate::config::Config;
 use crate::control::{self, guard};
 use crate::controller::{Controller, queued};
 use crate::error::Error;
@@ -49,6 +50,11 @@ fn is_wanted(claim: &VolumeClaim, class: Option<&StorageClass>, aliases: &[Strin
         && !claim.metadata.is_terminating()
         && annotations.get(PROVISIONER).is_some_and(|name| name == DRIVER || aliases.iter().any(|alias| alias == name))
         && class.is_some_and(|class| !class.waits_for_consumer() || annotations.contains_key(SELECTED_NODE))
+}
+
+/// Whether the simulated driver attaches the volumes of a driver.
+pub(super) fn stands_in_for(config: &Config, driver: &str) -> bool {
+    config.simulated_storage && (driver == DRIVER || config.simulated_provisioners.iter().any(|alias| alias == driver))
 }
 
 fn in_zone(zone: &str) -> Value {
@@ -100,7 +106,7 @@ impl SimulatedDriver {
         this.on_change(&storage.attachments, |this, delta| {
             let attachment = delta.latest();
             let attacher = &attachment.spec.attacher;
-            if attacher != DRIVER && !this.storage.context.config.simulated_provisioners.contains(attacher) {
+            if !stands_in_for(&this.storage.context.config, attacher) {
                 return;
             }
             if delta.new.is_none() {
@@ -220,7 +226,7 @@ impl SimulatedDriver {
         }
         let is_released = volume.status.phase == "Released" && spec.persistent_volume_reclaim_policy == "Delete";
         if is_released && !meta.is_terminating() {
-            return self.storage.context.api(&Gvr::VOLUMES).delete(meta).await;
+            return self.storage.context.api(&Gvr::VOLUMES).delete_if_unchanged(meta).await;
         }
         let is_free = volume.status.phase != "Bound" && meta.is_terminating();
         if is_free && control::has_finalizer(meta, FINALIZER) {

@@ -2,6 +2,7 @@
 //! running.
 
 mod access;
+mod attachments;
 mod autoscaling;
 mod cleanup;
 mod custom;

@@ -11,16 +11,16 @@ use crate::namespace::Namespaces;
 use crate::replicaset::ReplicaSets;
 use crate::storage::{StorageInformers, VolumeBinder};
 
-async fn context() -> Arc<ControllerContext> {
+pub(super) async fn context() -> Arc<ControllerContext> {
     Arc::new(ControllerContext::new(api_server().await, Config::default(), Features::default()))
 }
 
-async fn list(client: &Client, gvr: &Gvr) -> Vec<Value> {
+pub(super) async fn list(client: &Client, gvr: &Gvr) -> Vec<Value> {
     client.list::<Value>(gvr, "", &ListParams::default()).await.unwrap().items
 }
 
 /// Runs an informer until it has the current version of each object.
-async fn refresh<T: Keyed>(client: &Client, gvr: &Gvr, informer: &Arc<Informer<T>>) {
+pub(super) async fn refresh<T: Keyed>(client: &Client, gvr: &Gvr, informer: &Arc<Informer<T>>) {
     let is_current = poll::until(gvr.resource, async || {
         let is_cached = |object: &Value| {
             informer.all().iter().any(|cached| object["metadata"]["resourceVersion"] == *cached.meta().resource_version)

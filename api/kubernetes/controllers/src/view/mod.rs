@@ -8,8 +8,10 @@ mod certificate;
 mod cronjob;
 mod daemonset;
 mod deployment;
+mod disk;
 mod disruption_budget;
 mod fields;
+mod in_tree;
 mod job;
 mod node;
 mod partial_object;
@@ -31,11 +33,13 @@ pub(crate) use certificate::CertificateRequest;
 pub(crate) use cronjob::{CronJob, CronJobStatus, JobReference};
 pub(crate) use daemonset::{ControllerRevision, DaemonSet, DaemonSetStatus};
 pub(crate) use deployment::{Deployment, DeploymentStatus};
+pub(crate) use disk::{CsiId, Disk};
 pub(crate) use disruption_budget::{ClusterRole, DisruptionBudget, DisruptionBudgetStatus};
 pub(crate) use fields::{
     Condition, IntOrPercent, Port, Seconds, condition, is_true, now_seconds, rfc3339, seconds, since_epoch,
     transition_time,
 };
+pub(crate) use in_tree::Migration;
 pub(crate) use job::{Job, JobStatus, PodFailurePolicyRule, Uncounted};
 pub(crate) use node::{Lease, Node, Taint};
 pub(crate) use partial_object::{AnyObject, ConfigMap, DataObject, Namespace, PartialObject, digest};

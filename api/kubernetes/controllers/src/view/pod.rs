@@ -9,6 +9,7 @@ use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::{ObjectMeta, OwnerReference, Toleration};
 use serde::Deserialize;
 
+use super::disk::Disk;
 use super::fields::{Port, Seconds};
 
 /// `status.phase`. Unknown values count as `Unknown`.
@@ -123,6 +124,8 @@ pub(crate) struct PodVolumes {
     pub claims: Vec<Box<str>>,
     /// Names of the generic ephemeral volumes. Their claims are named `POD-VOLUME`.
     pub ephemeral: Vec<Box<str>>,
+    /// Attachable disks that the pod names without a claim.
+    pub inline: Vec<Disk>,
 }
 
 /// Fields of a failed or terminating pod that the policies of its Job use.

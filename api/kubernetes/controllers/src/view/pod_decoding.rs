@@ -10,6 +10,7 @@ use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 use super::fields::{Seconds, seconds};
+use super::in_tree::InTreeSource;
 use super::pod::{JobPodFailure, NamedPort, Owners, Phase, Pod, PodVolumes};
 
 static LABELS: LazyLock<Interner<StringMap>> = LazyLock::new(Interner::new);
@@ -89,6 +90,8 @@ struct PodVolume {
     name: Box<str>,
     persistent_volume_claim: Option<ClaimSource>,
     ephemeral: Option<IgnoredAny>,
+    #[serde(flatten, deserialize_with = "InTreeSource::find")]
+    in_tree: Option<Box<InTreeSource>>,
 }
 
 #[json_view]
@@ -96,19 +99,19 @@ struct ClaimSource {
     claim_name: Box<str>,
 }
 
-fn persistent_volumes(volumes: Vec<PodVolume>) -> Option<Box<PodVolumes>> {
-    if volumes.iter().all(|volume| volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none()) {
-        return None;
-    }
+fn persistent_volumes(volumes: Vec<PodVolume>, namespace: &str) -> Option<Box<PodVolumes>> {
     let mut persistent = PodVolumes::default();
     for volume in volumes {
         match volume.persistent_volume_claim {
             Some(source) => persistent.claims.push(source.claim_name),
             None if volume.ephemeral.is_some() => persistent.ephemeral.push(volume.name),
-            None => {}
+            None => {
+                persistent.inline.extend(volume.in_tree.and_then(|source| source.inline_disk(&volume.name, namespace)))
+            }
         }
     }
-    Some(Box::new(persistent))
+    let is_empty = persistent.claims.is_empty() && persistent.ephemeral.is_empty() && persistent.inline.is_empty();
+    (!is_empty).then(|| Box::new(persistent))
 }
 
 #[json_view]
@@ -255,7 +258,7 @@ impl SharedFields {
             tolerations: TOLERATIONS.share(spec.tolerations),
             restarts_on_failure: spec.restart_policy == "OnFailure",
             resource_claims: spec.resource_claims,
-            volumes: persistent_volumes(spec.volumes),
+            volumes: persistent_volumes(spec.volumes, &metadata.namespace),
         }
     }
 

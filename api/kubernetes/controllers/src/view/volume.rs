@@ -1,11 +1,15 @@
 //! PersistentVolumeClaims, PersistentVolumes, StorageClasses and VolumeAttachments.
 
+use std::sync::Arc;
+
 use kelson_objects::json_view;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{LabelSelector, ObjectMeta, quantity};
 use serde::Serialize;
 
+use super::disk::{CsiId, Disk};
 use super::fields::Condition;
+use super::in_tree::InTreeSource;
 
 /// Annotation of a claim or volume with the storage class, from before the field existed.
 const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
@@ -102,6 +106,8 @@ pub(crate) struct VolumeSpec {
     pub volume_attributes_class_name: Option<String>,
     pub csi: Option<CsiVolume>,
     pub host_path: Option<HostPath>,
+    #[serde(flatten, deserialize_with = "InTreeSource::find")]
+    pub in_tree: Option<Box<InTreeSource>>,
 }
 
 #[json_view]
@@ -152,6 +158,23 @@ impl Volume {
                 && *reference.namespace == *claim.namespace
                 && (reference.uid.is_empty() || *reference.uid == *claim.uid)
         })
+    }
+
+    /// Returns the disk behind the volume. `None` if its source cannot be attached.
+    pub(crate) fn disk(&self) -> Option<Disk> {
+        let spec = &self.spec;
+        let namespace = spec.claim_ref.as_ref().map_or("", |claim| claim.namespace.as_str());
+        let unique_name = match &spec.csi {
+            Some(csi) => csi.unique_name(),
+            None => spec.in_tree.as_ref()?.persistent_name(&self.metadata, namespace)?,
+        };
+        let modes = &spec.access_modes;
+        let is_shared = if spec.in_tree.as_deref().is_some_and(InTreeSource::has_single_writer) {
+            modes.iter().all(|mode| mode == "ReadOnlyMany")
+        } else {
+            modes.is_empty() || modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany")
+        };
+        Some(Disk { unique_name, name: self.metadata.name.clone(), is_shared, inline_spec: None })
     }
 
     /// Returns the key of the claim that the volume is reserved for.
@@ -218,6 +241,7 @@ pub(crate) struct VolumeAttachmentSpec {
 pub(crate) struct VolumeAttachmentSource {
     #[serde(deserialize_with = "null_default")]
     pub persistent_volume_name: String,
+    pub inline_volume_spec: Option<Box<VolumeSpec>>,
 }
 
 #[json_view]
@@ -258,7 +282,7 @@ pub(crate) struct AttachedVolume {
 
 impl CsiVolume {
     /// Returns the name of the volume in the status of nodes.
-    pub(crate) fn unique_name(&self) -> String {
-        format!("kubernetes.io/csi/{}^{}", self.driver, self.volume_handle)
+    pub(crate) fn unique_name(&self) -> Arc<str> {
+        CsiId { driver: &self.driver, handle: &self.volume_handle }.unique_name()
     }
 }

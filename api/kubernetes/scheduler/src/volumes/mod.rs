@@ -5,5 +5,6 @@
 //! as bound. If that becomes impossible or takes too long, the pod is scheduled again.
 
 pub mod binder;
+mod migration;
 pub mod prebind;
 pub mod view;

@@ -113,7 +113,7 @@ impl From<core::PersistentVolume> for VolumeView {
             block: spec.volume_mode() == Some("Block"),
             attributes_class: spec.volume_attributes_class_name().unwrap_or_default().into(),
             labels: metadata.labels().iter().map(|(key, value)| (key.into(), value.into())).collect(),
-            affinity: convert::terms(spec.node_affinity().required()),
+            affinity: super::migration::node_affinity(&object),
             claim: spec.claim_ref().present().map(|claim| ClaimReference {
                 namespace: claim.namespace().into(),
                 name: claim.name().into(),
@@ -251,6 +251,7 @@ pub fn complete(template: &mut PodTemplate, meta: &Meta<'_>, spec: &PodSpec<'_>)
 mod tests {
     use kelson_sched::LabelSelector;
     use serde::Deserialize;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -272,6 +273,27 @@ mod tests {
             let pod: crate::view::PodView = read(&format!(r#"{{"spec":{{"volumes":[{{"name":"v",{source}}}]}}}}"#));
             assert_eq!(pod.template.migrated_volumes, [(driver.into(), handle.into())]);
         }
+    }
+
+    #[test]
+    fn an_in_tree_volume_follows_the_zone_label_of_its_driver() {
+        const OLD: &str = "failure-domain.beta.kubernetes.io/zone";
+        const DRIVER: &str = "topology.cinder.csi.openstack.org/zone";
+        let term = json!({"matchExpressions": [{"key": OLD, "operator": "In", "values": ["a"]}]});
+        let required = json!({"spec": {"cinder": {}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}});
+        let labeled = json!({"metadata": {"labels": {OLD: "a__c"}}, "spec": {"cinder": {}}});
+        let fits = |volume: &Value, key: &str, zone: &str| {
+            let holds = |one: &Requirement| match one.operator {
+                Operator::In => *one.key == *key && one.values.contains(&zone.into()),
+                operator => (*one.key == *key) == (operator == Operator::Exists),
+            };
+            let terms = read::<VolumeView>(&volume.to_string()).volume.affinity;
+            terms.is_none_or(|terms| terms.iter().any(|term| term.expressions.iter().all(holds)))
+        };
+        for volume in [&required, &labeled] {
+            assert!(fits(volume, DRIVER, "a") && fits(volume, OLD, "a") && !fits(volume, DRIVER, "b"), "{volume}");
+        }
+        assert!(!fits(&required, OLD, "b"));
     }
 
     #[test]

@@ -135,6 +135,22 @@ mod tests {
     }
 
     #[test]
+    fn tolerations_can_compare_numbers() {
+        let taints = [Taint { key: "sla".into(), value: "950".into(), effect: "NoExecute".into(), time_added: None }];
+        for (operator, value, stays) in
+            [("Gt", "900", true), ("Gt", "950", false), ("Lt", "999", true), ("Lt", "x", false)]
+        {
+            let toleration = Toleration {
+                key: "sla".into(),
+                operator: operator.into(),
+                value: value.into(),
+                ..Toleration::default()
+            };
+            assert_eq!(deadline(&[toleration], &taints, None, Instant::now()).is_none(), stays, "{operator} {value}");
+        }
+    }
+
+    #[test]
     fn pods_leave_when_their_tolerance_ends() {
         let now = Instant::now();
         let left = |tolerations: &[Toleration], taints: &[Taint]| {

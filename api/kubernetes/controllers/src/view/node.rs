@@ -1,5 +1,6 @@
 //! Nodes and their leases.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
@@ -119,7 +120,15 @@ pub(crate) struct Taint {
 impl Taint {
     /// Whether a toleration matches the taint.
     pub(crate) fn is_tolerated_by(&self, toleration: &Toleration) -> bool {
-        toleration.tolerates(&self.key, &self.value, &self.effect)
+        let order = match toleration.operator.as_str() {
+            "Gt" => Ordering::Greater,
+            "Lt" => Ordering::Less,
+            _ => return toleration.tolerates(&self.key, &self.value, &self.effect),
+        };
+        let numbers = self.value.parse::<i64>().ok().zip(toleration.value.parse::<i64>().ok());
+        toleration.key == self.key
+            && (toleration.effect.is_empty() || toleration.effect == self.effect)
+            && numbers.is_some_and(|(value, bound)| value.cmp(&bound) == order)
     }
 
     /// Whether the taint has this key and effect.

@@ -90,8 +90,8 @@ pub(super) enum GcAction {
     RemoveFinalizer,
     /// Delete these dependents first.
     DeleteDependents(Vec<Uid>),
-    /// Remove the owner reference from these dependents, then the orphan finalizer from the object.
-    Orphan(Vec<Uid>),
+    /// Remove the owner reference from its dependents, then the orphan finalizer from the object.
+    Orphan,
 }
 
 /// Owner graph, with one small entry per object in the cluster.
@@ -282,7 +282,7 @@ impl Graph {
     pub(super) fn decide(&self, uid: &str, present: &FxHashSet<Uid>) -> GcAction {
         let Some(object) = self.objects.get(uid) else { return GcAction::Keep };
         if object.orphans_dependents() {
-            return GcAction::Orphan(self.dependents_of(uid));
+            return GcAction::Orphan;
         }
         if object.awaits_dependents() {
             return self.decide_foreground(uid);
@@ -339,7 +339,7 @@ impl Graph {
         GcAction::DeleteDependents(blocking.into_iter().filter(idle).collect())
     }
 
-    fn dependents_of(&self, uid: &str) -> Vec<Uid> {
+    pub(super) fn dependents_of(&self, uid: &str) -> Vec<Uid> {
         self.dependents.get(uid).into_iter().flatten().cloned().collect()
     }
 }
@@ -487,9 +487,9 @@ mod tests {
         put(&mut graph, "pod", &["set"]);
         let work = graph.update(&Gvr::PODS, &meta("set", true, ORPHAN), &owned(&[]));
         assert_eq!(uids(&work), ["set"]);
-        assert_eq!(decide(&graph, "set"), GcAction::Orphan(vec!["pod".into()]));
+        assert_eq!((decide(&graph, "set"), graph.dependents_of("set")), (GcAction::Orphan, vec!["pod".into()]));
         put(&mut graph, "pod", &[]);
-        assert_eq!(decide(&graph, "set"), GcAction::Orphan(vec![]));
+        assert_eq!((decide(&graph, "set"), graph.dependents_of("set")), (GcAction::Orphan, vec![]));
         graph.remove(&"set".into());
         assert_eq!(decide(&graph, "pod"), GcAction::Keep);
     }

@@ -23,8 +23,8 @@ use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Owners, PartialObject};
-use graph::{FOREGROUND, GcAction, Graph, ORPHAN, Object, Uid};
-use monitors::Monitors;
+use graph::{FOREGROUND, GcAction, Graph, ORPHAN, Object};
+use monitors::{Monitors, WatchedResources};
 
 /// Attempts of a guarded write before the queue's backoff applies.
 const ATTEMPTS: usize = 3;
@@ -43,6 +43,7 @@ pub(crate) struct GarbageCollector {
     kinds: RwLock<FxHashMap<(&'static str, &'static str), &'static Gvr>>,
     /// Names of the latest deleted CustomResourceDefinitions. Their objects do not exist.
     deleted_definitions: Mutex<VecDeque<Arc<str>>>,
+    watched: WatchedResources,
 }
 
 /// Result of reading an owner from the API.
@@ -85,6 +86,7 @@ impl GarbageCollector {
             graph: Mutex::default(),
             kinds: RwLock::default(),
             deleted_definitions: Mutex::default(),
+            watched: WatchedResources::default(),
         });
         this.on_change(&context.definitions, |this, delta| {
             let name = &delta.latest().metadata.name;
@@ -192,11 +194,11 @@ impl GarbageCollector {
                     return Ok(());
                 }
                 // Dependents that are not listed yet would lose their owner, and be deleted against the policy.
-                GcAction::RemoveFinalizer | GcAction::Orphan(_) if let Some(resource) = self.context.unsynced() => {
+                GcAction::RemoveFinalizer | GcAction::Orphan if let Some(resource) = self.context.unsynced() => {
                     return Err(Error::Invalid(format!("the dependents are unknown until {resource} can be listed")));
                 }
                 GcAction::RemoveFinalizer => return self.remove_finalizer(uid, &object, FOREGROUND).await,
-                GcAction::Orphan(dependents) => return self.orphan(uid, &object, &dependents).await,
+                GcAction::Orphan => return self.orphan(uid, &object).await,
             }
         }
     }
@@ -346,9 +348,21 @@ impl GarbageCollector {
         .await
     }
 
-    async fn orphan(&self, uid: &str, object: &Object, dependents: &[Uid]) -> Result<(), Error> {
+    async fn orphan(&self, uid: &str, object: &Object) -> Result<(), Error> {
+        if let Some(gvr) = self.watched.unlisted(object.gvr) {
+            let resource = format!("{}.{}", gvr.resource, gvr.group);
+            let resource = resource.trim_end_matches('.');
+            let message =
+                format!("cannot orphan dependents until {resource} can be listed; check `kubectl get {resource} -A`");
+            let Object { namespace, name, .. } = object.clone();
+            let about = ObjectMeta { namespace, name, uid: uid.into(), ..ObjectMeta::default() };
+            self.events.warning(object.gvr, &about, "OrphaningDelayed", &message);
+            return Err(Error::Pending(message));
+        }
+        // A list may have completed since the decision.
+        let dependents = self.graph.lock().dependents_of(uid);
         let owner = [uid.to_string()];
-        for dependent in dependents {
+        for dependent in &dependents {
             let found = self.graph.lock().get(dependent).cloned();
             if let Some(found) = found {
                 self.disown(dependent, &found, &owner).await?;

@@ -1,8 +1,9 @@
 //! Watches of the resources that have no shared informer. They follow discovery.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Gvr, Keyed};
 use parking_lot::Mutex;
@@ -32,6 +33,21 @@ struct Monitor {
     task: AbortOnDropHandle<()>,
     /// Time at which the watch ends, because the resource is not served any more.
     retires: Option<Instant>,
+}
+
+/// The served resources and their informers, whose handlers own the garbage collector.
+#[derive(Default)]
+pub(super) struct WatchedResources(Mutex<Vec<(&'static Gvr, Weak<Informer<PartialObject>>)>>);
+
+impl WatchedResources {
+    /// Returns a resource that has never been listed, and can have dependents of an object of `owner`.
+    pub(super) fn unlisted(&self, owner: &Gvr) -> Option<&'static Gvr> {
+        self.0.lock().iter().filter(|(gvr, _)| gvr.namespaced || !owner.namespaced).find_map(|(gvr, informer)| {
+            let informer = informer.upgrade()?;
+            let is_listed = tokio::task::coop::unconstrained(informer.wait_synced()).now_or_never().is_some();
+            (!is_listed).then_some(*gvr)
+        })
+    }
 }
 
 /// All watches. They stop when this is dropped.
@@ -109,6 +125,9 @@ impl Monitors {
                 self.running.insert(key, monitor);
             }
         }
+        let current = self.running.values().filter(|monitor| monitor.retires.is_none());
+        *self.collector.watched.0.lock() =
+            current.map(|monitor| (*monitor.gvr.lock(), Arc::downgrade(&monitor.informer))).collect();
         // Retiring resources stay known, so that their deleted objects can be looked up. Served ones replace them.
         let watched = self.running.values().map(|monitor| *monitor.gvr.lock());
         let kinds = watched.chain(served.iter().map(|resource| resource.gvr)).map(|gvr| ((gvr.group, gvr.kind), gvr));

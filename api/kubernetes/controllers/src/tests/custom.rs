@@ -1,5 +1,10 @@
 //! Garbage collection, namespaces, quotas and disruption budgets with custom and aggregated resources.
 
+use std::sync::atomic::AtomicBool;
+
+use bytes::Bytes;
+use kelson_wire::kube::{Body, BoxError, Transport};
+
 use super::*;
 
 const WIDGETS: Gvr = Gvr { group: "example.com", version: "v1", resource: "widgets", kind: "Widget", namespaced: true };
@@ -26,7 +31,10 @@ async fn define(cluster: &Cluster, gvr: &Gvr) {
 
 /// Starts the controllers, and waits until the garbage collector has read the built-in resources.
 async fn running_cluster(nodes: usize) -> Cluster {
-    let cluster = Cluster::start(nodes).await;
+    collecting(Cluster::start(nodes).await).await
+}
+
+async fn collecting(cluster: Cluster) -> Cluster {
     let ghost = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "ghost", "uid": "1"}});
     cluster.create(&Gvr::CONFIG_MAPS, owned_by("first", &ghost)).await;
     cluster.until(&Gvr::CONFIG_MAPS, "first", Value::is_null).await;
@@ -196,4 +204,43 @@ async fn a_budget_reads_the_scale_of_a_custom_controller_with_a_built_in_name() 
     cluster.create(&Gvr::DISRUPTION_BUDGETS, json!({"metadata": {"name": "db"}, "spec": spec})).await;
     let found = cluster.until(&Gvr::DISRUPTION_BUDGETS, "db", |found| found["status"]["disruptionsAllowed"] == 1).await;
     assert_eq!((&found["status"]["expectedPods"], &found["status"]["desiredHealthy"]), (&json!(3), &json!(2)));
+}
+
+/// Fails to list widgets, as an API server does while their conversion webhook is down.
+struct UnlistableWidgets {
+    server: Arc<dyn Transport>,
+    has_failed: AtomicBool,
+    is_repaired: AtomicBool,
+}
+
+#[async_trait::async_trait]
+impl Transport for UnlistableWidgets {
+    async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        if request.uri().path() == "/apis/example.com/v1/widgets" && !self.is_repaired.load(Ordering::Relaxed) {
+            self.has_failed.store(true, Ordering::Relaxed);
+            return Ok(http::Response::builder().status(500).body(kelson_wire::kube::full("{}"))?);
+        }
+        self.server.call(request).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn orphaning_waits_for_custom_resources_that_cannot_be_listed() {
+    let gateway =
+        Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
+    let server = gateway.transport(User::new("controllers", &["system:masters"]));
+    let transport = Arc::new(UnlistableWidgets { server, has_failed: false.into(), is_repaired: false.into() });
+    let cluster = collecting(Cluster::on(Client::new(transport.clone(), "test"), 0, Config::default()).await).await;
+    define(&cluster, &WIDGETS).await;
+    let owner = cluster.create(&Gvr::CONFIG_MAPS, named("owner")).await;
+    cluster.create(&WIDGETS, owned_by("kept", &owner)).await;
+    poll::until("a failed list", async || transport.has_failed.load(Ordering::Relaxed).then_some(()).ok_or("none"))
+        .await;
+
+    cluster.delete(&Gvr::CONFIG_MAPS, "owner", json!({"propagationPolicy": "Orphan"})).await;
+    cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(|event| event["reason"] == "OrphaningDelayed")).await;
+    transport.is_repaired.store(true, Ordering::Relaxed);
+    cluster.until(&Gvr::CONFIG_MAPS, "owner", Value::is_null).await;
+    let kept = cluster.get(&WIDGETS, "kept").await;
+    assert!(kept.is_object() && kept["metadata"]["ownerReferences"].is_null(), "{kept}");
 }

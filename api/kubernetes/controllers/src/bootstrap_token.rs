@@ -166,7 +166,7 @@ impl Controller for BootstrapTokens {
         if left > 0 {
             return Ok(Some(Duration::from_secs(left.unsigned_abs())));
         }
-        self.context.api(&Gvr::SECRETS).delete(&token.metadata).await?;
+        self.context.api(&Gvr::SECRETS).delete_if_unchanged(&token.metadata).await?;
         Ok(None)
     }
 }

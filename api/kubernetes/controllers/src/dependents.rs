@@ -8,8 +8,8 @@ use serde::de::DeserializeOwned;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Group {
-    /// Uid of the controller.
-    Owner(Arc<str>),
+    /// Namespace and uid of the controller. A reference from another namespace is invalid, and does not count.
+    Owner(Arc<str>, Arc<str>),
     /// Namespace of objects without a controller.
     Orphans(Arc<str>),
 }
@@ -30,25 +30,26 @@ impl<T: Keyed + DeserializeOwned + Send + Sync + 'static> DependentIndex<T> {
     pub(crate) fn new(informer: &Informer<T>, controller: fn(&T) -> Option<&OwnerReference>) -> Arc<Self> {
         Arc::new(DependentIndex(informer.index(move |object| {
             Some(match controller(object) {
-                Some(owner) => Group::Owner(owner.uid.as_str().into()),
+                Some(owner) => Group::Owner(object.meta().namespace.clone(), owner.uid.as_str().into()),
                 None => Group::Orphans(object.meta().namespace.clone()),
             })
         })))
     }
 
     /// Returns the objects of the controller with this uid.
-    pub(crate) fn get(&self, uid: &str) -> Vec<Arc<T>> {
-        self.0.get(&Group::Owner(uid.into()))
+    pub(crate) fn get(&self, namespace: &Arc<str>, uid: &str) -> Vec<Arc<T>> {
+        self.0.get(&Group::Owner(namespace.clone(), uid.into()))
     }
 
     /// Returns the number of objects of the controller with this uid.
-    pub(crate) fn count(&self, uid: &str) -> usize {
-        self.0.count(&Group::Owner(uid.into()))
+    pub(crate) fn count(&self, namespace: &Arc<str>, uid: &str) -> usize {
+        self.0.count(&Group::Owner(namespace.clone(), uid.into()))
     }
 
     /// Returns the objects that `owner` has or may adopt.
     pub(crate) fn candidates(&self, owner: &ObjectMeta) -> Candidates<T> {
-        let groups = [Group::Owner(owner.uid.clone()), Group::Orphans(owner.namespace.clone())];
+        let groups =
+            [Group::Owner(owner.namespace.clone(), owner.uid.clone()), Group::Orphans(owner.namespace.clone())];
         let [owned, orphans] = self.0.get_many(&groups);
         Candidates { owned, orphans }
     }

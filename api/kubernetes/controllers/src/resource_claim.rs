@@ -62,10 +62,8 @@ fn plan(claim: &ResourceClaim, is_alive: impl Fn(&str, &str) -> bool) -> Step {
     if is_protected && meta.is_terminating() {
         return if claim.status.allocation.is_some() { Step::Release(Vec::new()) } else { Step::RemoveFinalizer };
     }
-    match meta.controller() {
-        Some(owner) if owner.kind == "Pod" && !meta.is_terminating() && !is_alive(&owner.name, &owner.uid) => {
-            Step::Delete
-        }
+    match meta.controller().filter(|owner| owner.api_version == "v1" && owner.kind == "Pod") {
+        Some(owner) if !meta.is_terminating() && !is_alive(&owner.name, &owner.uid) => Step::Delete,
         _ => Step::Keep,
     }
 }
@@ -253,7 +251,7 @@ impl ResourceClaims {
                 Some(consumers) => self.set_consumers(claim, consumers).await,
                 None => Ok(()),
             },
-            Step::Delete => self.context.api(&Gvr::RESOURCE_CLAIMS).delete(meta).await,
+            Step::Delete => self.context.api(&Gvr::RESOURCE_CLAIMS).delete_if_unchanged(meta).await,
             Step::RemoveFinalizer => self.context.api(&Gvr::RESOURCE_CLAIMS).remove_finalizer(meta, FINALIZER).await,
             Step::Release(left) => self.set_consumers(claim, left).await,
         }
@@ -303,9 +301,16 @@ mod tests {
     use super::*;
 
     fn claim(status: Value, finalizers: &[&str]) -> ResourceClaim {
-        let owner = json!({"kind": "Pod", "name": "web", "uid": "pu", "controller": true});
+        let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "web", "uid": "pu", "controller": true});
         let metadata = json!({"name": "c", "finalizers": finalizers, "ownerReferences": [owner]});
         serde_json::from_str(&json!({"metadata": metadata, "status": status}).to_string()).unwrap()
+    }
+
+    #[test]
+    fn the_claim_of_a_custom_resource_named_pod_stays() {
+        let mut foreign = claim(json!({}), &[]);
+        foreign.metadata.owner_references[0].api_version = "example.com/v1".into();
+        assert_eq!(plan(&foreign, |_, _| false), Step::Keep);
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Controller for ServiceAccountTokens {
         let authority = if self.authority.is_empty() { 0 } else { digest(&self.authority.as_str()) };
         match (plan(&secret, account.as_ref(), authority, self.key.is_some()), account) {
             (Step::Keep, _) => {}
-            (Step::Delete, _) => self.context.api(&Gvr::SECRETS).delete(&secret.metadata).await?,
+            (Step::Delete, _) => self.context.api(&Gvr::SECRETS).delete_if_unchanged(&secret.metadata).await?,
             (step, Some(account)) => self.fill(&secret, &account, &step).await?,
             (Step::Fill { .. }, None) => {}
         }

@@ -64,7 +64,7 @@ impl CronJobs {
     /// Returns a CronJob and its Jobs. The API server is asked where the two caches disagree.
     async fn observe(&self, key: &Key) -> Result<Option<(Arc<CronJob>, Vec<Arc<Job>>)>, Error> {
         let Some(mut cron) = self.context.cron_jobs.get(key) else { return Ok(None) };
-        let mut jobs = self.context.jobs_by_owner.get(&cron.metadata.uid);
+        let mut jobs = self.context.jobs_by_owner.get(&cron.metadata.namespace, &cron.metadata.uid);
         if jobs.iter().any(|job| plan::is_unexpected(&cron, job)) {
             let meta = &cron.metadata;
             let live = self.context.api(&Gvr::CRON_JOBS).get_live::<CronJob>(&meta.namespace, &meta.name).await?;
@@ -106,6 +106,9 @@ impl CronJobs {
 
     /// Makes the planned writes to Jobs, and adds the started one to the planned status.
     async fn carry_out(&self, cron: &CronJob, plan: &mut plan::Plan) -> Result<(), Error> {
+        // The status can name a Job that has been orphaned since. That one is not part of the history.
+        let is_controlled = |job: &Job| job.metadata.controller().is_some_and(|owner| *owner.uid == *cron.metadata.uid);
+        plan.delete.retain(|job| plan::is_active(job) || is_controlled(job));
         for job in &plan.delete {
             if let Err(error) = self.delete(cron, job).await {
                 // A Job that was to be replaced stays active.

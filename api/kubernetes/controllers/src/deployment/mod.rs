@@ -143,7 +143,7 @@ impl Deployments {
             self.events.normal(&Gvr::DEPLOYMENTS, &deployment.metadata, "ScalingReplicaSet", message);
         }
         for at in &plan.remove {
-            self.context.api(&Gvr::REPLICA_SETS).delete(&plan.members[*at].set.metadata).await?;
+            self.context.api(&Gvr::REPLICA_SETS).delete_if_unchanged(&plan.members[*at].set.metadata).await?;
         }
         let is_intermediate = plan.revision.is_none() && status::is_intermediate(deployment, &plan.status);
         if let Some(delay) = self.status_delay.remaining(key, is_intermediate) {
@@ -288,8 +288,10 @@ impl Controller for Deployments {
             return self.roll_back(&deployment, rollback).await.map(|()| None);
         }
         deployment = self.dropped_fields.known(key, &deployment, &sets).unwrap_or(deployment);
-        let has_live_pods =
-            |set: &ReplicaSet| self.context.pods_by_owner.get(&set.metadata.uid).iter().any(|pod| !pod.is_finished());
+        let has_live_pods = |set: &ReplicaSet| {
+            let pods = self.context.pods_by_owner.get(&set.metadata.namespace, &set.metadata.uid);
+            pods.iter().any(|pod| !pod.is_finished())
+        };
         let now = now_seconds();
         let mut plan = plan::plan(&deployment, sets.clone(), &has_live_pods, self.context.features, now);
         if let Some(delay) = self.set_writes.until_observed(key, &plan.basis().unwrap_or_default()) {

@@ -309,7 +309,7 @@ impl Controller for EndpointMirror {
         existing.retain(|slice| slice.metadata.labels.get(SLICE_MANAGED_BY).is_some_and(|one| one == MANAGER));
         let Some(source) = self.source(key).await? else {
             for slice in existing {
-                self.context.api(&Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
+                self.context.api(&Gvr::ENDPOINT_SLICES).delete_if_unchanged(&slice.metadata).await?;
             }
             return Ok(None);
         };
@@ -334,7 +334,7 @@ impl Controller for EndpointMirror {
             self.write(key, &source.metadata, slice).await?;
         }
         for slice in &plan.delete {
-            self.context.api(&Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
+            self.context.api(&Gvr::ENDPOINT_SLICES).delete_if_unchanged(&slice.metadata).await?;
         }
         Ok(None)
     }

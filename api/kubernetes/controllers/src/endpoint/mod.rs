@@ -103,7 +103,7 @@ impl EndpointWriter {
             let service = slice.metadata.labels.get(SERVICE_NAME);
             let before = delta.old.as_ref().and_then(|old| old.metadata.labels.get(SERVICE_NAME));
             if let Some(before) = before.filter(|before| Some(*before) != service) {
-                this.queue.add(join(&slice.metadata.namespace, before));
+                this.queue_service(join(&slice.metadata.namespace, before));
             }
             let Some(service) = service else { return };
             let key = join(&slice.metadata.namespace, service);
@@ -116,7 +116,7 @@ impl EndpointWriter {
             };
             let is_gone = delta.new.is_none() || slice.metadata.is_terminating();
             if is_gone || !slice.metadata.controller().is_some_and(is_expected) {
-                this.queue.add(key);
+                this.queue_service(key);
             }
         });
         this.on_change(&context.endpoints, |this, delta| {
@@ -132,7 +132,9 @@ impl EndpointWriter {
             let needs_run = || delta.old.is_none() || this.context.services.get(&meta.key()).is_some();
             // A user's new object may have made the creation by a run fail.
             let is_rival = || delta.old.is_none() && this.context.services.get(&meta.key()).is_some();
-            if delta.new.is_none() || is_own && needs_run() || is_rival() {
+            if delta.new.is_none() {
+                this.queue_service(meta.key().into());
+            } else if is_own && needs_run() || is_rival() {
                 this.queue.add(meta.key().into());
             }
         });
@@ -145,6 +147,13 @@ impl EndpointWriter {
         });
         this.on_change(&context.pods, Self::pod_changed);
         this
+    }
+
+    /// Queues a Service if it exists. A run for a missing one would delete a user's Endpoints of that name.
+    fn queue_service(&self, key: Key) {
+        if self.context.services.get(&key).is_some() {
+            self.queue.add(key);
+        }
     }
 
     fn pod_changed(&self, delta: &Delta<Pod>) {
@@ -250,7 +259,7 @@ impl EndpointWriter {
             self.create_slices(client, key, service, &labels, create).await?;
         }
         for slice in delete.iter().chain(&foreign) {
-            ResourceClient::new(client, &Gvr::ENDPOINT_SLICES).delete(&slice.metadata).await?;
+            ResourceClient::new(client, &Gvr::ENDPOINT_SLICES).delete_if_unchanged(&slice.metadata).await?;
         }
         unplaced.first().map_or(Ok(()), |pod| {
             let name = &pod.metadata.name;
@@ -348,7 +357,7 @@ impl EndpointWriter {
         // The cache may not contain a Service that was created again.
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
         match ResourceClient::new(client, &Gvr::SERVICES).get_live::<IgnoredAny>(namespace, name).await? {
-            None => ResourceClient::new(client, &Gvr::ENDPOINTS).delete(&found.metadata).await,
+            None => ResourceClient::new(client, &Gvr::ENDPOINTS).delete_if_unchanged(&found.metadata).await,
             Some(_) => Ok(()),
         }
     }

@@ -86,7 +86,8 @@ impl Jobs {
                 deleted.truncate(MAX_DELETED - 1);
                 deleted.push_front(uid.clone());
                 drop(deleted);
-                this.context.pods_by_owner.get(uid).iter().for_each(|pod| this.queue_if_abandoned(pod));
+                let pods = this.context.pods_by_owner.get(&delta.latest().metadata.namespace, uid);
+                pods.iter().for_each(|pod| this.queue_if_abandoned(pod));
             }
             match (&delta.old, &delta.new) {
                 (Some(old), Some(new)) if old.metadata.generation == new.metadata.generation => {

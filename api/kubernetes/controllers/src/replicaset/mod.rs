@@ -152,9 +152,12 @@ impl ReplicaSets {
 
     /// Returns the pods of all ReplicaSets with the same controller. They are spread over nodes together.
     fn related(&self, set: &ReplicaSet) -> Vec<Arc<Pod>> {
-        let Some(owner) = set.metadata.controller() else { return self.context.pods_by_owner.get(&set.metadata.uid) };
-        let siblings = self.context.replica_sets_by_owner.get(owner.uid.as_str());
-        siblings.iter().flat_map(|sibling| self.context.pods_by_owner.get(&sibling.metadata.uid)).collect()
+        let namespace = &set.metadata.namespace;
+        let Some(owner) = set.metadata.controller() else {
+            return self.context.pods_by_owner.get(namespace, &set.metadata.uid);
+        };
+        let siblings = self.context.replica_sets_by_owner.get(namespace, owner.uid.as_str());
+        siblings.iter().flat_map(|sibling| self.context.pods_by_owner.get(namespace, &sibling.metadata.uid)).collect()
     }
 
     async fn scale(&self, key: &Key, set: &ReplicaSet, pods: &[Arc<Pod>]) -> Result<(), Error> {
@@ -182,7 +185,7 @@ impl Controller for ReplicaSets {
             self.statuses.forget(key);
             return Ok(None);
         };
-        let size = self.context.pods_by_owner.count(&set.metadata.uid);
+        let size = self.context.pods_by_owner.count(&set.metadata.namespace, &set.metadata.uid);
         let pause = INTERVAL_PER_POD.saturating_mul(u32::try_from(size).unwrap_or(u32::MAX));
         self.queue.hold(key, pause.min(MAX_INTERVAL));
         let may_write = self.expectations.satisfied(key);

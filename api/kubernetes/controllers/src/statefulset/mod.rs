@@ -25,7 +25,7 @@ use crate::expectation::Expectations;
 use crate::ownership;
 use crate::revision::{self, NewRevision};
 use crate::slow_start::slow_start;
-use crate::view::{ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, now_seconds};
+use crate::view::{Canonical, ControllerRevision, Pod, StatefulSet, StatefulSetStatus, Template, now_seconds};
 use history::UpdateRevision;
 use plan::{NewPod, Plan, RevisionNames};
 
@@ -45,8 +45,8 @@ struct Revisions {
     current: Value,
 }
 
-/// Generation of a StatefulSet and resource version of a revision.
-type EqualTemplates = (Option<i64>, Arc<str>);
+/// Template of a StatefulSet and uid of a revision.
+type EqualTemplates = (Canonical, Arc<str>);
 
 /// The StatefulSet controller.
 pub(crate) struct StatefulSets {
@@ -165,15 +165,20 @@ impl StatefulSets {
     /// Whether the current template is that of a revision, with defaults that a later release added.
     async fn adds_only_defaults(&self, set: &StatefulSet, revision: &ControllerRevision) -> Result<bool, Error> {
         let meta = &set.metadata;
-        let key: EqualTemplates = (meta.generation, revision.metadata.resource_version.clone());
+        let key: EqualTemplates = (set.spec.template.canonical(), revision.metadata.uid.clone());
         if self.equal_templates.lock().get(&meta.uid) == Some(&key) {
             return Ok(true);
         }
         if !Template::from(&revision.template_value()).may_equal(&set.spec.template) {
             return Ok(false);
         }
-        let then = revision::dry_run_rollback(self.context.api(&Gvr::STATEFUL_SETS), set, revision).await?;
-        let is_equal = then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical());
+        // Only an edit changes the generation. This needs no dry run, which the controller's default role forbids.
+        let is_unedited = meta.generation == Some(set.status.observed_generation)
+            && *set.status.update_revision == *revision.metadata.name;
+        let is_equal = is_unedited || {
+            let then = revision::dry_run_rollback(self.context.api(&Gvr::STATEFUL_SETS), set, revision).await?;
+            then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical())
+        };
         if is_equal {
             self.equal_templates.lock().insert(meta.uid.clone(), key);
         }
@@ -229,6 +234,19 @@ impl StatefulSets {
         Ok(())
     }
 
+    /// Fails unless the API server has the same spec, and the StatefulSet is not being deleted. An owner reference that
+    /// follows from an outdated one would have the garbage collector delete a claim that the user wants to keep.
+    async fn confirm_current(&self, set: &StatefulSet) -> Result<(), Error> {
+        let meta = &set.metadata;
+        let live = self.context.api(&Gvr::STATEFUL_SETS).get_live::<StatefulSet>(&meta.namespace, &meta.name).await?;
+        match live.map(|live| live.metadata) {
+            Some(live) if live.uid == meta.uid && live.generation == meta.generation && !live.is_terminating() => {
+                Ok(())
+            }
+            _ => Err(Error::Pending(format!("the cache does not have the latest StatefulSet {} yet", meta.key()))),
+        }
+    }
+
     /// Updates the owners of the volume claims of existing pods, as the retention policy requires.
     async fn update_claim_owners(&self, set: &StatefulSet, pods: &[Arc<Pod>]) -> Result<(), Error> {
         let meta = &set.metadata;
@@ -241,6 +259,7 @@ impl StatefulSets {
                 let Some(found) = self.context.volume_claims.get(&join(&meta.namespace, name)) else { continue };
                 let owner = claims::owner(set, condemned);
                 let Some(owners) = claims::new_owners(&found.metadata, meta, &pod.metadata, owner) else { continue };
+                self.confirm_current(set).await?;
                 let found = &found.metadata;
                 let patch = json!({"metadata": {
                     "uid": found.uid, "resourceVersion": found.resource_version, "ownerReferences": owners,

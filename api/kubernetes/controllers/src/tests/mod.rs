@@ -6,6 +6,7 @@ mod attachments;
 mod autoscaling;
 mod cleanup;
 mod custom;
+mod deletions;
 mod gated;
 mod isolation;
 mod network;

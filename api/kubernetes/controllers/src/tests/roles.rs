@@ -33,6 +33,13 @@ impl Transport for Accounts {
 
 /// Starts a cluster with one node and these controllers.
 pub(super) async fn cluster(controllers: &str) -> Cluster {
+    let (cluster, start) = prepare(controllers).await;
+    start();
+    cluster
+}
+
+/// Like [`cluster`], but the controllers start when the returned function is called.
+pub(super) async fn prepare(controllers: &str) -> (Cluster, impl FnOnce()) {
     let config = kelson_kube::Config::without_controllers();
     let gateway = Gateway::start(Arc::new(ModelStore::new()), config).await.unwrap();
     let admin = Client::new(gateway.transport(User::new("admin", &["system:masters"])), "test");
@@ -46,8 +53,8 @@ pub(super) async fn cluster(controllers: &str) -> Cluster {
         endpoint_updates_batch_period: Duration::ZERO,
         ..Config::default()
     };
-    tokio::spawn(crate::run_as(credentials, config, cluster.shutdown.clone()));
-    cluster
+    let shutdown = cluster.shutdown.clone();
+    (cluster, move || drop(tokio::spawn(crate::run_as(credentials, config, shutdown))))
 }
 
 fn stateful_set() -> Value {

@@ -74,6 +74,7 @@ fn a_restored_member_folder_is_served_and_the_previous_one_undoes_that() {
         let mut members = with_snapshot(members);
         let Some(()) = (0..count).try_for_each(|at| restore_member_folder(&members, at)) else { return };
         assert_serve(&mut members, "saved");
+        shell(&members, 0, "test $(ls -d set-aside-* | wc -l) = 1");
         (0..count).for_each(|at| shell(&members, at, "rm -r member && mv member.bak member"));
         assert_serve(&mut members, "later");
     }

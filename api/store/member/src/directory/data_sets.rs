@@ -189,6 +189,7 @@ impl DataSets {
     pub fn commit_import(&mut self) -> Result<PathBuf> {
         let staging = self.root.join(STAGING);
         let link = Link { generation: 1, ..Link::new(true) };
+        remove_file(&staging.join(LOCK))?;
         create_folder(&staging.join(MEMBER), true)?;
         link.write(&staging.join(MARKER), true)?;
         link.write(&staging.join(LINK), true)?;

@@ -88,3 +88,22 @@ fn each_new_member_needs_the_limits_of_etcd() {
     ours.wait_for_copy(etcd.client(0).put("key", "").unwrap());
     ours.migrate(0, CUT_OVER).unwrap();
 }
+
+#[test]
+fn a_restriction_of_etcd_holds_through_the_cut_over() {
+    let Some(mut etcd) = Members::etcd(1) else { return };
+    etcd.command.push("--host-whitelist=127.0.0.1,a.test".into());
+    let etcd = etcd.started();
+    let mut ours = Members::following(1, &etcd).started();
+    ours.wait_for_copy(1);
+    assert_refused(ours.migrate(0, CUT_OVER), "set --host-whitelist=127.0.0.1,a.test");
+
+    ours.group.kill(0);
+    ours.command.push("--host-whitelist=a.test,127.0.0.1".into());
+    let ours = ours.started();
+    ours.wait_for_copy(1);
+    let status = |host: &str| get(&ours.url(0).replace("http://127.0.0.1", host), "/version").0;
+    assert_eq!([status("127.0.0.1"), status("localhost")], [200, 421]);
+    ours.migrate(0, &[CUT_OVER, &["--ignore-clients"]].concat()).unwrap();
+    assert_eq!([status("127.0.0.1"), status("localhost")], [200, 421]);
+}

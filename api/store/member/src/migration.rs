@@ -5,7 +5,7 @@ use std::time::Duration;
 use kelson_common::file::sync_parent;
 use kelson_etcd::Listener;
 use kelson_follow::SourceOptions;
-use kelson_follow::migration::{self, FOLDER, Migration, Relays, Replacement, START_AGAIN, Side};
+use kelson_follow::migration::{self, FOLDER, Migration, Relays, Replacement, Restrictions, START_AGAIN, Side};
 use kelson_raft::{Config, Node};
 
 use crate::cluster::ClusterIdentity;
@@ -89,7 +89,7 @@ pub async fn prepare(
 
     let quota = u64::try_from(member_config::quota_bytes(settings)).unwrap_or(u64::MAX);
     let migration = Migration::new(source.clone(), members, quota, requires_certificates(settings), &mut config);
-    let migration = migration.map_err(|error| error.to_string())?;
+    let migration = migration.map_err(|error| error.to_string())?.with_restrictions(restricting_flags(settings));
     Ok((config, migration.with_relays(ports.relays.clone()).with_restriction(restriction(settings))))
 }
 
@@ -225,6 +225,12 @@ async fn check_clients(settings: &MemberSettings, source: &SourceOptions) -> Res
             "{flag} cannot restrict relayed clients: set it on etcd, and add it here after the cut-over"
         ));
     }
+    if let Some(flag) = restricting_flags(settings).first_unenforced(source).await {
+        return Err(format!(
+            "--{flag} cannot restrict relayed clients: run etcd with the same value on its command line, or add the \
+             flag here after the cut-over"
+        ));
+    }
     if requires_certificates(settings) {
         migration::check_client_auth(source).await.map_err(|error| error.to_string())?;
     }
@@ -239,20 +245,22 @@ async fn check_clients(settings: &MemberSettings, source: &SourceOptions) -> Res
     Ok(())
 }
 
-/// A flag whose restriction the relay can neither apply nor verify in etcd.
+/// A restriction that only a configuration file can set, so that it cannot be verified in etcd.
 fn restriction(settings: &MemberSettings) -> Option<&'static str> {
-    let restricts = |allowed: &[String]| !allowed.is_empty() && !allowed.iter().any(|entry| entry == "*");
-    let flags = [
-        ("--client-crl-file", !settings.client_tls.crl_file.is_empty()),
-        ("--client-cert-allowed-hostname", !settings.client_tls.allowed_hostname.is_empty()),
-        ("allowed-cn of client-transport-security", !settings.client_tls.allowed_cn.is_empty()),
-        ("--cipher-suites", has_tls(settings) && !settings.cipher_suites.is_empty()),
-        ("--tls-min-version", has_tls(settings) && settings.tls_min_version == "TLS1.3"),
-        ("--tls-max-version", has_tls(settings) && settings.tls_max_version == "TLS1.2"),
-        ("--cors", restricts(&settings.cors)),
-        ("--host-whitelist", restricts(&settings.host_whitelist)),
-    ];
-    flags.into_iter().find(|(_, is_set)| *is_set).map(|(flag, _)| flag)
+    (!settings.client_tls.allowed_cn.is_empty()).then_some("allowed-cn of client-transport-security")
+}
+
+fn restricting_flags(settings: &MemberSettings) -> Restrictions {
+    Restrictions::new(has_tls(settings), &|flag| match flag {
+        "client-crl-file" => settings.client_tls.crl_file.clone(),
+        "client-cert-allowed-hostname" => settings.client_tls.allowed_hostname.join(","),
+        "cipher-suites" => settings.cipher_suites.join(","),
+        "tls-min-version" => settings.tls_min_version.clone(),
+        "tls-max-version" => settings.tls_max_version.clone(),
+        "cors" => settings.cors.join(","),
+        "host-whitelist" => settings.host_whitelist.join(","),
+        _ => String::new(),
+    })
 }
 
 /// The relay does not add or remove TLS. A port for TLS must not lead to an etcd without it.

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::etcd_flags;
 use super::protocol::{Layout, Member, Program};
-use super::static_pod::{StaticPod, minor_of, split_flag};
+use super::static_pod::{StaticPod, minor_of};
 
 pub const ETCD: &str = "etcd";
 pub const API_SERVER: &str = "kube-apiserver";
@@ -26,7 +26,7 @@ pub const METRICS_PORT: u16 = 2481;
 /// The data directory of [`MEMBER`] is inside of etcd's, which is often a disk of its own. Release 0.3.0 also uses it
 /// in the pod of etcd.
 pub const DATA_FOLDER: &str = kelson_store::SharedDirectory::SUBFOLDER;
-/// Flags that a relay cannot apply. etcd applies them to the relayed connections.
+/// Flags that a relay cannot apply. [`MEMBER`] accepts them only if etcd has them on its command line.
 pub const TLS_FLAGS: [&str; 3] = ["cipher-suites", "tls-max-version", "tls-min-version"];
 
 #[derive(Clone, Debug, PartialEq)]
@@ -158,8 +158,7 @@ impl Planner<'_> {
             command.push(format!("--{option}={}", store.required_flag(flag)?));
         }
         command.push("--".into());
-        let is_applicable = |word: &String| direction == Direction::ToEtcd || !TLS_FLAGS.contains(&split_flag(word).0);
-        command.extend(store.command().into_iter().skip(1).filter(is_applicable));
+        command.extend(store.command().into_iter().skip(1));
 
         let mut pod = store.companion(MEMBER);
         pod.set_command(command);

@@ -78,7 +78,7 @@ fn the_store_gets_flags_that_it_accepts_and_the_ports_of_etcd() {
     assert_eq!(member.flag("listen-peer-urls"), Some("https://[2001:db8::1]:2480"));
     assert_eq!(store.flag("listen-peer-urls"), Some("https://[2001:db8::1]:2380,https://[2001:db8::1]:2480"));
     assert_eq!(store.flag("initial-advertise-peer-urls"), Some("https://[2001:db8::1]:2380"));
-    assert!(member.flag("tls-min-version").is_none() && member.container().ports().is_empty());
+    assert!(member.flag("tls-min-version") == Some("TLS1.3") && member.container().ports().is_empty());
 }
 
 #[test]

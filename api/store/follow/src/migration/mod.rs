@@ -25,6 +25,7 @@ mod compare;
 mod control;
 mod coordinator;
 mod discovery;
+mod etcd_flags;
 mod evidence;
 mod fence;
 mod import;
@@ -44,6 +45,7 @@ mod users;
 mod v2;
 
 pub use control::{BackStatus, CutOver, CutOverReport, GoBack, MigrationStatus, cut_over, prepare_back, status};
+pub use etcd_flags::Restrictions;
 pub use import::import;
 pub use journal::FOLDER;
 pub use phase::{is_going_back, is_unfinished};

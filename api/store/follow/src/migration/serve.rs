@@ -24,6 +24,7 @@ use super::back::{WayBack, decision};
 use super::clients::{LeaseClock, Servers};
 use super::control::{self, CutOver, CutOverReport, MigrationStatus, Request, Response};
 use super::coordinator::{Coordinator, CutOverRequest};
+use super::etcd_flags::Restrictions;
 use super::journal::Journal;
 use super::monitor::Monitor;
 use super::phase::{self, Phase};
@@ -46,6 +47,7 @@ pub struct Migration {
     source: SourceOptions,
     requires_certificates: bool,
     restriction: Option<String>,
+    restrictions: Restrictions,
     relays: Option<Relays>,
     members: Vec<Member>,
     quota_bytes: u64,
@@ -80,6 +82,7 @@ impl Migration {
             source,
             requires_certificates,
             restriction: None,
+            restrictions: Restrictions::default(),
             relays: None,
             members,
             quota_bytes,
@@ -100,6 +103,11 @@ impl Migration {
         Migration { restriction: flag.map(Into::into), ..self }
     }
 
+    /// Sets the restrictions that the cut-over compares with etcd's.
+    pub fn with_restrictions(self, restrictions: Restrictions) -> Migration {
+        Migration { restrictions, ..self }
+    }
+
     /// Ends when a [`Replacement`](super::Replacement) waits. The caller then stops the member, and starts it again.
     pub fn replaced(&self) -> BoxFuture<'static, ()> {
         Box::pin(self.replaced.clone().cancelled_owned())
@@ -110,13 +118,13 @@ impl Migration {
             node: node.clone(),
             dial: self.dial.inner.clone(),
             options: self.source.clone(),
-            settings: Settings::new(options, self.quota_bytes, self.requires_certificates),
+            settings: Settings::new(options, self.quota_bytes, self.requires_certificates, &self.restrictions),
             surveying: Default::default(),
         };
         let target = Target {
             options: self.source.clone(),
             requires_certificates: self.requires_certificates,
-            restriction: self.restriction.clone(),
+            restriction: self.restriction.clone().or(self.restrictions.flags().first().map(|flag| format!("--{flag}"))),
         };
         Monitor {
             preflight: Arc::new(preflight),

@@ -37,9 +37,8 @@ pub fn of_store(etcd: &StaticPod, store: &StaticPod) -> Vec<Finding> {
             _ if is_refused(setting) => {
                 findings.push(Blocker(format!("etcd: {name} is not adopted: remove it, or use `kelson migrate`")));
             }
-            Successor::Flag(flag) if TLS_FLAGS.contains(&flag) => {
-                findings
-                    .push(Warning(format!("etcd: {name} does not apply from the cut-over until the store has moved")));
+            Successor::Flag(flag) if TLS_FLAGS.contains(&flag) && setting.variable.is_some() => {
+                findings.push(Blocker(format!("etcd: {name} cannot be verified: replace it with --{flag}")));
             }
             Successor::Flag("feature-gates") => {
                 let gates = setting.value.split(',').filter_map(|pair| Some(pair.split_once('=')?.0.trim()));

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::connection;
 use crate::error::Result;
+use crate::migration::etcd_flags::{EtcdFlags, Restrictions};
 use crate::migration::tls;
 use crate::source::{Source, SourceOptions, ZERO};
 
@@ -31,10 +32,18 @@ pub(in crate::migration) struct Settings {
     requires_certificates: bool,
     /// Whether the common name of a certificate is a user.
     has_certificate_users: bool,
+    /// The flags that restrict clients. A member starts only with the values that etcd has.
+    #[serde(default)]
+    restrictions: Vec<String>,
 }
 
 impl Settings {
-    pub fn new(options: &ServerOptions, quota_bytes: u64, requires_certificates: bool) -> Settings {
+    pub fn new(
+        options: &ServerOptions,
+        quota_bytes: u64,
+        requires_certificates: bool,
+        restrictions: &Restrictions,
+    ) -> Settings {
         Settings {
             quota_bytes,
             max_request_bytes: options.max_request_bytes,
@@ -43,6 +52,7 @@ impl Settings {
             has_gateway: options.gateway,
             requires_certificates,
             has_certificate_users: options.auth.client_cert_auth,
+            restrictions: restrictions.flags().into_iter().map(String::from).collect(),
         }
     }
 }
@@ -52,12 +62,6 @@ impl Settings {
 struct Padding {
     #[prost(bytes = "vec", tag = "1000")]
     bytes: Vec<u8>,
-}
-
-/// The page `/debug/vars`.
-#[derive(Default, Deserialize)]
-struct Variables {
-    cmdline: Vec<String>,
 }
 
 /// The lines of a refusal; none if each of the named `members` does all that etcd does.
@@ -85,6 +89,8 @@ struct Probe<'a> {
 
 impl Probe<'_> {
     async fn differences(&self, ours: &Settings) -> Result<Vec<String>> {
+        let endpoint = self.source.transfer.endpoint();
+        let flags = EtcdFlags::read(self.options, endpoint).await.unwrap_or_default();
         let mut found = Vec::new();
         if let Some(quota) = self.quota_bytes().await.filter(|quota| *quota > ours.quota_bytes) {
             found.push(format!("etcd may grow further: set --quota-backend-bytes={quota}"));
@@ -95,7 +101,7 @@ impl Probe<'_> {
         if self.takes_more_operations(ours.max_txn_ops).await {
             found.push("etcd takes longer transactions: set its --max-txn-ops".into());
         }
-        if !ours.compacts && self.compacts().await {
+        if !ours.compacts && flags.value("auto-compaction-retention").contains(|digit| matches!(digit, '1'..='9')) {
             found
                 .push("etcd compacts by itself: set its --auto-compaction-mode and --auto-compaction-retention".into());
         }
@@ -103,7 +109,11 @@ impl Probe<'_> {
             found.push("etcd serves JSON: set --enable-grpc-gateway".into());
         }
 
-        let endpoint = self.source.transfer.endpoint();
+        for flag in flags.restrictions(endpoint.starts_with("https://")).flags() {
+            if !ours.restrictions.iter().any(|own| own == flag) {
+                found.push(format!("etcd restricts its clients: set --{flag}={}", flags.value(flag)));
+            }
+        }
         if !ours.requires_certificates && matches!(tls::admits_anyone(&self.options.remote, endpoint).await, Ok(false))
         {
             found.push("etcd requires client certificates: set --client-cert-auth and --trusted-ca-file".into());
@@ -142,15 +152,6 @@ impl Probe<'_> {
         // etcd counts the branch that it does not take, too.
         let txn = TxnRequest { failure: vec![RequestOp { request: Some(read) }; limit + 1], ..TxnRequest::default() };
         self.source.transfer.unary::<_, ()>("/etcdserverpb.KV/Txn", txn).await.is_ok()
-    }
-
-    /// Only the command line shows it.
-    async fn compacts(&self) -> bool {
-        let Some(page) = self.get("/debug/vars").await else { return false };
-        let Variables { cmdline } = serde_json::from_slice(page.body()).unwrap_or_default();
-        let words: Vec<_> = cmdline.iter().flat_map(|argument| argument.splitn(2, '=')).collect();
-        let flag = words.windows(2).rfind(|pair| pair[0].trim_start_matches('-') == "auto-compaction-retention");
-        flag.is_some_and(|pair| pair[1].contains(|digit| matches!(digit, '1'..='9')))
     }
 
     /// The gateway knows the path, and refuses the method.

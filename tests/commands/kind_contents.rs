@@ -90,7 +90,7 @@ fn nodes_have_the_labels_and_provider_ids_of_kind() {
 #[test]
 fn a_cluster_has_the_objects_of_kubeadm_and_a_deleted_one_stays_away() {
     let cluster = KindCluster::create("networking: {podSubnet: 10.9.0.0/16, serviceSubnet: 10.0.0.0/16}", "{}");
-    assert_eq!(cluster.names(&Gvr::DEPLOYMENTS), ["coredns"]);
+    assert_eq!(cluster.names(&Gvr::DEPLOYMENTS), ["coredns", "local-path-provisioner"]);
     assert_eq!(cluster.names(&Gvr::SERVICES), ["kubernetes", "kube-dns"]);
     assert_eq!(cluster.names(&Gvr::STORAGE_CLASSES), ["standard"]);
     assert_eq!(cluster.get(&Gvr::SERVICES, "kube-system", "kube-dns")["spec"]["clusterIP"], "10.0.0.10");
@@ -122,7 +122,7 @@ fn a_cluster_has_the_objects_of_kubeadm_and_a_deleted_one_stays_away() {
     for action in ["stop", "start"] {
         succeeds(&mut cluster.user.kelson(&format!("cluster {action} e2e -g kind")));
     }
-    assert_eq!(cluster.names(&Gvr::DEPLOYMENTS), Vec::<String>::new());
+    assert_eq!(cluster.names(&Gvr::DEPLOYMENTS), ["local-path-provisioner"]);
     assert_eq!(cluster.get(&Gvr::SERVICES, "default", "web").pointer("/status/loadBalancer/ingress"), None);
 }
 
@@ -133,7 +133,29 @@ fn a_cluster_without_a_network_plugin_is_created_and_load_balancers_can_be_turne
     let conditions = cluster.get(&Gvr::NODES, "", "e2e-control-plane")["status"]["conditions"].to_string();
     assert!(conditions.contains("NetworkPluginNotReady"), "{conditions}");
     assert!(!cluster.names(&Gvr::CONFIG_MAPS).contains(&"kube-proxy".into()));
+    assert_eq!(cluster.names(&Gvr::DAEMON_SETS), Vec::<String>::new());
 
     cluster.add(&Gvr::SERVICES, "web", json!({"type": "LoadBalancer", "ports": [{"port": 80}]}));
     cluster.field(&Gvr::SERVICES, "web", "/status/loadBalancer/ingress/0/ip");
+}
+
+#[test]
+fn the_system_pods_that_test_frameworks_wait_for_are_running() {
+    let cluster = KindCluster::create("nodes: [role: control-plane, role: worker]", "{}");
+    let expected = "etcd kindnet kindnet kube-apiserver kube-controller-manager kube-dns kube-dns kube-proxy \
+                    kube-proxy kube-scheduler local-path-provisioner";
+    poll::until("the system pods run", 30, || {
+        let pods = cluster.list(&Gvr::PODS);
+        let running = pods.iter().filter(|pod| pod["status"]["phase"] == "Running");
+        let labels = running.map(|pod| &pod["metadata"]["labels"]);
+        let mut found: Vec<&str> = labels
+            .filter_map(|labels| ["component", "k8s-app", "app"].iter().find_map(|key| labels[key].as_str()))
+            .collect();
+        found.sort_unstable();
+        if found.join(" ") == expected { Ok(()) } else { Err(found.join(" ")) }
+    });
+
+    // A drain skips a mirror pod.
+    let pod = cluster.get(&Gvr::PODS, "kube-system", "etcd-e2e-control-plane");
+    assert!(pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string());
 }

@@ -1,6 +1,7 @@
 //! What a cluster of kind has: the labels and sizes of its nodes, and the objects that kubeadm and kind create.
 
 mod objects;
+mod system_pods;
 
 use crate::plain::Shape;
 use crate::pool::real::{PLAIN_POLICY_LABEL, POOL_LABEL};
@@ -8,6 +9,8 @@ use crate::pool::{NodeCapacity, NodeSpec, NodeVm, PoolRecord, REAL_LABEL, SizeSp
 use crate::test_cluster::{PLACEMENT_LABEL, TestProfile, node_kind};
 
 pub use objects::{KindObjects, LOCAL_PATH_PROVISIONER};
+pub(crate) use system_pods::create_mirror_pods;
+pub use system_pods::{CONTROL_PLANE_ROLE, static_pods};
 
 /// What simulated nodes report. Real ones report the machine's system.
 const OS_IMAGE: &str = "Debian GNU/Linux 13 (trixie)";

@@ -10,6 +10,7 @@ use kelson_wire::kube::{ApiError, Client, Gvr};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
+use super::system_pods;
 use crate::cluster::kubernetes::{failed, unless_absent};
 use crate::cluster::objects::{NAMESPACE, cluster_scoped, namespaced};
 use crate::error::{ClusterError, ClusterResult};
@@ -25,7 +26,9 @@ const CLASS: &str = "standard";
 const KUBEADM_CONFIG: &str = "kubeadm-config";
 
 const RBAC: &str = "rbac.authorization.k8s.io";
-const RESOURCES: [Gvr; 8] = [
+const RESOURCES: [Gvr; 10] = [
+    Gvr::NAMESPACES,
+    Gvr::DAEMON_SETS,
     Gvr::SERVICE_ACCOUNTS,
     Gvr::CONFIG_MAPS,
     Gvr::SERVICES,
@@ -87,11 +90,12 @@ impl KindObjects<'_> {
             }
         }
 
+        objects.extend(self.profile.kind_cluster.iter().flat_map(system_pods::workloads));
         objects.push(config_map("kube-public", "cluster-info", "kubeconfig", &self.cluster_info())?);
         if !self.profile.kind_cluster.as_ref().is_some_and(|kind| kind.disable_kube_proxy) {
             let mut proxy = config_map(NAMESPACE, "kube-proxy", "config.conf", &self.proxy_configuration())?;
             PartialObjectMetadata::of_mut(&mut proxy).metadata_mut().labels_mut().insert("app", "kube-proxy");
-            // kube-proxy is no pod and does not read it, so an edit must not seem to work.
+            // kube-proxy runs outside of its pod and does not read it, so an edit must not seem to work.
             proxy["immutable"] = true.into();
             objects.push(proxy);
         }

@@ -8,6 +8,7 @@ use super::begin::canceled;
 use super::control_plane::{host_failed, step_failed};
 use super::{Fleet, OperationKind, Target, Work};
 use crate::error::{ClusterError, ClusterResult};
+use crate::kind;
 use crate::pool::{NodeVm, PoolRecord, zones};
 use crate::profile::{Profile, Stored};
 
@@ -64,7 +65,28 @@ impl<C: Stored> Fleet<C> {
         for record in own_pools(&cluster, work) {
             self.upgrade_pool(work, &record.pool.name).await?;
         }
-        self.configure_nodes(work).await
+        self.configure_nodes(work).await?;
+        // A user's admission policy may refuse them, and must not make the cluster unmanageable.
+        if cluster.is_like_kind()
+            && let Err(error) = self.create_mirror_pods(&cluster, work).await
+        {
+            tracing::warn!(%error, "cluster {key} does not list the pods of its control plane");
+        }
+        Ok(())
+    }
+
+    /// Comes after upgrades, because a replaced node loses its pods.
+    async fn create_mirror_pods(&self, cluster: &C, work: Work<'_>) -> ClusterResult<()> {
+        let nodes = work.kubernetes.nodes().await?;
+        let mut pools = own_pools(cluster, work);
+        pools.retain(|record| !record.is_real && record.pool.node_labels.contains_key(kind::CONTROL_PLANE_ROLE));
+        let vms: Vec<NodeVm> = pools.iter().flat_map(|record| self.vms_of(cluster, &record.pool.name)).collect();
+        for vm in vms {
+            if let Some(node) = nodes.get(&vm.name) {
+                kind::create_mirror_pods(work.kubernetes, &node.metadata).await?;
+            }
+        }
+        Ok(())
     }
 
     fn is_kind(&self, work: Work<'_>, kind: OperationKind) -> bool {

@@ -5,6 +5,7 @@ use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use kelson_clusters::kind::{CONTROL_PLANE_ROLE, static_pods};
 use kelson_clusters::pool::GATEWAY;
 use kelson_common::file::replace_private;
 use kelson_wire::kube::Kubeconfig;
@@ -23,7 +24,6 @@ pub const STATIC_PODS: &str = "/etc/kubernetes/manifests";
 const MACHINE_PLUGINS: [&str; 3] = [PLUGIN_FOLDER, "/usr/lib/cni", "/usr/libexec/cni"];
 /// The plugins of a node of kind, and `bridge` for the default network.
 const PLUGINS: [&str; 5] = ["bridge", "host-local", "loopback", "portmap", "ptp"];
-const CONTROL_PLANE_ROLE: &str = "node-role.kubernetes.io/control-plane";
 
 /// Shows containerd's socket and the configuration of the pod network at their usual paths.
 pub fn link_runtime(root: &Root<'_>) -> Result<()> {
@@ -56,6 +56,10 @@ pub fn add_kind_files(root: &Root<'_>, settings: &BootSettings) -> Result<()> {
         let on_machine = Kubeconfig::load(&file)?.server;
         let text = std::fs::read_to_string(&file)?.replace(&on_machine, &registration::server());
         replace_private(&root.at("/etc/kubernetes/admin.conf"), &text).context("cannot write admin.conf")?;
+        for (component, pod) in static_pods(&settings.vm.node.name) {
+            // Under kubeadm's file name, a script could edit the component's flags without any effect or error.
+            root.write(&format!("{STATIC_PODS}/placeholder-{component}.json"), &pod.to_string())?;
+        }
     }
     Ok(())
 }

@@ -91,6 +91,21 @@ fn setup_envtest_installs_an_api_server_of_the_version() {
 }
 
 #[test]
+fn setup_envtest_serves_an_old_version_as_the_oldest_one_with_a_warning() {
+    let user = User::new();
+    let script = r#"
+        for request in 1.31.0 '1.31.x -i' '1.29 --use-deprecated-gcs=false' '<1.28'; do
+            assets=$("$ENVTEST" use $request --bin-dir bin -p path 2>warning)
+            grep -q 'runs 1.33.* instead of' warning
+            test -x "$assets/kube-apiserver"
+            echo "${assets%-linux*} $(cut -d. -f2 "$assets/kelson-version")"
+        done
+    "#;
+    let expected = "bin/k8s/1.31.0 33\nbin/k8s/1.31.0 33\nbin/k8s/1.29.0 33\nbin/k8s/1.27.0 33\n";
+    assert_eq!(with_tools(&user, script), expected);
+}
+
+#[test]
 fn setup_envtest_keeps_other_programs_and_mends_its_own_links() {
     let user = User::new();
     let script = r#"
@@ -112,7 +127,7 @@ fn setup_envtest_keeps_other_programs_and_mends_its_own_links() {
                     removed 1.34.0 (linux\nremoved 1.35.10 (linux\n";
     assert_eq!(with_tools(&user, script), expected);
     for (flags, expected) in [
-        ("1.20", "ENVTEST_K8S_VERSION"),
+        ("1.99", "ENVTEST_K8S_VERSION"),
         ("--os darwin", "remove --os"),
         ("--index other", "--index"),
         ("-i", "list -i"),

@@ -16,4 +16,5 @@ pub mod check;
 pub mod docker;
 pub mod envtest;
 pub mod kind;
+mod old_version;
 pub mod run;

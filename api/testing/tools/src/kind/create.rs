@@ -1,5 +1,6 @@
 //! `kind create cluster`.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -12,6 +13,7 @@ use kelson_common::duration::GoDuration;
 use kelson_common::{shell_words, yaml};
 use kelson_host::creation::Creation;
 use kelson_host::{node_programs, sudo};
+use kelson_programs::envtest::version::Version;
 use kelson_programs::flags::tool::variable;
 use serde_json::Value;
 
@@ -20,6 +22,7 @@ use super::commandline::{DEFAULT_NAME, Invocation};
 use super::config::KindConfig;
 use super::translate::{Refusals, SKIP_VARIABLE, TranslatedFile, translate};
 use super::{context, network, node_image};
+use crate::old_version;
 
 /// Largest configuration file, in bytes.
 const MAX_FILE: u64 = 4 << 20;
@@ -133,6 +136,10 @@ fn translated(invocation: &Invocation) -> Result<(String, TranslatedFile)> {
     let content = invocation.arguments.non_empty("config").map(read).transpose()?;
     let mut config = KindConfig::read(content.as_deref())?;
     choose_images(&mut config, invocation.arguments.non_empty("image"));
+    let skipped = variable(SKIP_VARIABLE).unwrap_or_default();
+    if !skipped.split(',').any(|setting| setting.trim() == "image") {
+        replace_old_images(&mut config);
+    }
     let name = invocation.chosen_name().or(config.name.take()).unwrap_or(DEFAULT_NAME.into());
     let is_real = has_real_nodes()?;
 
@@ -143,7 +150,7 @@ fn translated(invocation: &Invocation) -> Result<(String, TranslatedFile)> {
         }
     }
     let file = translate(&name, &config, is_real, &mut refusals)?;
-    for warning in refusals.check(&variable(SKIP_VARIABLE).unwrap_or_default())? {
+    for warning in refusals.check(&skipped)? {
         eprintln!("WARNING: {warning}");
     }
     Ok((name, file))
@@ -156,6 +163,23 @@ fn choose_images(config: &mut KindConfig, flag: Option<&str>) {
     for node in &mut config.nodes {
         let image = for_all.clone().or(node.image.take());
         node.image = image.as_deref().and_then(node_image::published_equivalent).or(image);
+    }
+}
+
+/// Replaces the images of versions that are too old with that of the oldest served version, and warns.
+fn replace_old_images(config: &mut KindConfig) {
+    let mut warnings = BTreeSet::new();
+    for image in config.nodes.iter_mut().filter_map(|node| node.image.as_mut()) {
+        let tag = image.split_once("kindest/node:v").and_then(|(_, rest)| rest.split('@').next());
+        if let Some(requested) = tag.and_then(Version::parse)
+            && let Some(served) = old_version::substitute(requested)
+        {
+            warnings.insert(old_version::warning(requested, served));
+            *image = format!("kindest/node:v{served}");
+        }
+    }
+    for warning in warnings {
+        eprintln!("WARNING: {warning}");
     }
 }
 

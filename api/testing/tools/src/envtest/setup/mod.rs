@@ -14,6 +14,7 @@ use kelson_programs::flags::tool::{ToolArguments, ToolFlag, go_architecture, var
 use self::selector::Selector;
 use self::store::{AssetStore, Platform, StoreEntry};
 use super::links::link_assets;
+use crate::old_version;
 
 /// The release whose commands these are.
 const UPSTREAM_VERSION: &str = "v0.25.3";
@@ -23,7 +24,7 @@ const LOG_LEVELS: [&str; 8] = ["debug", "info", "warn", "warning", "error", "dpa
 const DEFAULT_INDEX: &str =
     "https://raw.githubusercontent.com/kubernetes-sigs/controller-tools/HEAD/envtest-releases.yaml";
 
-pub const FLAGS: [ToolFlag; 10] = [
+pub const FLAGS: [ToolFlag; 11] = [
     ToolFlag::text("arch", "NAME", "Architecture, or * for all [default: this machine's]"),
     ToolFlag::text("bin-dir", "DIR", "Where versions are installed [default: ~/.local/share/kubebuilder-envtest]"),
     ToolFlag::switch("force", "Replace an installed version with Kelson"),
@@ -34,6 +35,7 @@ pub const FLAGS: [ToolFlag; 10] = [
         let is_known = matches!(text, "overview" | "path" | "env");
         is_known.then_some(()).ok_or_else(|| format!("unknown print format {text:?}, use one of overview|path|env"))
     }),
+    ToolFlag::switch("use-deprecated-gcs", "No effect: nothing is downloaded"),
     ToolFlag::switch("use-env", "Take KUBEBUILDER_ASSETS if it has the programs [env: ENVTEST_USE_ENV]"),
     ToolFlag::text("v", "LEVEL", "Log level [default: warn]").short('v').checked(|text| {
         let is_known = LOG_LEVELS.contains(&text.to_lowercase().as_str());
@@ -150,6 +152,9 @@ impl<'a> Request<'a> {
         } else {
             self.log("warning", &format!("{} has other programs than Kelson: --force replaces them", path.display()));
         }
+        if let Some(served) = old_version::substitute(entry.version).filter(|_| path.join(VERSION_FILE).exists()) {
+            self.log("warning", &old_version::warning(entry.version, served));
+        }
         self.print(Some(&entry), &path);
         Ok(())
     }
@@ -168,13 +173,22 @@ impl<'a> Request<'a> {
             _ if !platform.includes(&own_platform()) => {
                 bail!("this Kelson runs on {}, not on {platform}: remove --os and --arch", own_platform())
             }
-            _ => bail!(
-                "Kelson serves Kubernetes {}, not {}: choose one of them (in kubebuilder's Makefile with \
+            _ => self.old_entry().with_context(|| {
+                format!(
+                    "Kelson serves Kubernetes {}, not {}: choose one of them (in kubebuilder's Makefile with \
                  ENVTEST_K8S_VERSION), or `sideload` other programs",
-                Version::served_range(),
-                self.operand
-            ),
+                    Version::served_range(),
+                    self.operand
+                )
+            }),
         }
+    }
+
+    /// The newest selected version that is too old to be served as it is.
+    fn old_entry(&self) -> Option<StoreEntry> {
+        let version =
+            self.selector.candidates().into_iter().find(|version| old_version::substitute(*version).is_some())?;
+        Some(StoreEntry { version, platform: own_platform() })
     }
 
     fn installed(&self) -> Result<Vec<StoreEntry>> {

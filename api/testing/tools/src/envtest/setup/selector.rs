@@ -54,6 +54,11 @@ impl Selector {
 
     /// One version of each served minor version in the range, the newest first.
     pub fn available(&self) -> Vec<Version> {
+        self.candidates().into_iter().filter(|version| version.is_served()).collect()
+    }
+
+    /// Like [`Selector::available`], but with the versions that are not served.
+    pub fn candidates(&self) -> Vec<Version> {
         let newest = Version::newest();
         let mut versions: Vec<Version> =
             (0..=newest.minor).map(|minor| Version { minor, patch: 0, ..newest }).collect();
@@ -65,7 +70,7 @@ impl Selector {
                 versions.push(version);
             }
         }
-        versions.retain(|version| version.is_served() && self.matches(*version));
+        versions.retain(|version| self.matches(*version));
         versions.sort_unstable();
         versions.reverse();
         versions.dedup_by_key(|version| version.minor);

@@ -8,10 +8,11 @@ use std::io::{ErrorKind, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kelson_programs::envtest::version::{VERSION_FILE, Version};
 
 use crate::envtest::links::link_assets;
+use crate::old_version;
 
 /// Operating system and architecture in Go's words. `*` stands for any.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,10 +87,11 @@ impl AssetStore {
         Ok(entries)
     }
 
-    /// Makes an entry of links to this program.
+    /// Makes an entry of links to this program. An old version keeps its name, because suites hard-code that path.
     pub fn install(&self, entry: &StoreEntry) -> Result<()> {
         self.replace(entry, |folder| {
-            fs::write(folder.join(VERSION_FILE), format!("{}\n", entry.version))?;
+            let served = old_version::substitute(entry.version).unwrap_or(entry.version);
+            fs::write(folder.join(VERSION_FILE), format!("{served}\n"))?;
             link_assets(folder, None)
         })
     }
@@ -105,6 +107,7 @@ impl AssetStore {
                 std::io::copy(&mut file, &mut copy)?;
                 copy.set_permissions(Permissions::from_mode(file.header().mode()? & 0o555))?;
             }
+            ensure!(fs::read_dir(folder)?.next().is_some(), "the archive contains no files");
             Ok(())
         })
     }

@@ -61,6 +61,7 @@ pub fn add(file: &Path, text: &str) -> Result<AddedContext> {
     let _lock = Lock::take(file)?;
     let mut config = read(file)?;
     check_replaceable(file, &config, &name, ours.clusters()[0].cluster().server())?;
+    check_users_replaceable(file, &config, &ours)?;
 
     // The replaced context leaves the chain of earlier ones, so that the chain has no cycle.
     unlink(&mut config, &name);
@@ -153,12 +154,24 @@ pub fn overwrite(file: &Path, text: &str) -> Result<()> {
 /// # Errors
 /// If the file is no kubeconfig or cannot be written.
 pub fn remove_named(file: &Path, name: &str) -> Result<()> {
-    if find(read(file)?.clusters(), name).is_none() {
+    remove_matching(file, &|entry| entry.name() == Some(name))
+}
+
+/// Like [`remove_named`], but only if that cluster has the address `server`.
+///
+/// # Errors
+/// If the file is no kubeconfig or cannot be written.
+pub fn remove_named_at(file: &Path, name: &str, server: &str) -> Result<()> {
+    remove_matching(file, &|entry| entry.name() == Some(name) && entry.cluster().server() == Some(server))
+}
+
+fn remove_matching(file: &Path, is_removed: &dyn Fn(&Entry) -> bool) -> Result<()> {
+    if !read(file)?.clusters().iter().any(is_removed) {
         return Ok(());
     }
     let _lock = Lock::take(file)?;
     let mut config = read(file)?;
-    remove(&mut config, |entry| entry.name() == Some(name));
+    remove(&mut config, is_removed);
     write(file, &config)
 }
 
@@ -197,7 +210,7 @@ fn check_replaceable(file: &Path, config: &Config, name: &str, server: Option<&s
     let remedy = "rename it, or name another file with --kubeconfig";
     if let Some(other) = find(config.clusters(), name).and_then(|entry| entry.cluster().server())
         && Some(other) != server
-        && !["https://127.", "https://[::1]", "https://localhost"].iter().any(|local| other.starts_with(local))
+        && !is_local(other)
     {
         bail!("{} has a cluster {name:?} at {other}: {remedy}", file.display());
     }
@@ -211,6 +224,26 @@ fn check_replaceable(file: &Path, config: &Config, name: &str, server: Option<&s
     };
     ensure!(!is_foreign, "{} uses the name {name:?} for another cluster: {remedy}", file.display());
     Ok(())
+}
+
+/// The users of AKS and of Kelson's servers have names like ours, and keep them when their cluster is renamed.
+fn check_users_replaceable(file: &Path, config: &Config, ours: &Config) -> Result<()> {
+    let own = ours.clusters()[0].cluster();
+    for context in config.contexts().iter().map(Entry::context) {
+        if let Some(user) = context.user().filter(|user| find(ours.users(), user).is_some())
+            && let Some(other) = context.cluster().and_then(|name| find(config.clusters(), name)).map(Entry::cluster)
+            && let Some(server) = other.server().filter(|server| !is_local(server) && Some(*server) != own.server())
+            && other.certificate_authority_data() != own.certificate_authority_data()
+        {
+            let file = file.display();
+            bail!("{file} has a user {user:?} for {server}: rename it, or name another file with --kubeconfig");
+        }
+    }
+    Ok(())
+}
+
+fn is_local(server: &str) -> bool {
+    ["https://127.", "https://[::1]", "https://localhost"].iter().any(|local| server.starts_with(local))
 }
 
 fn has_own_user(entry: &Entry) -> bool {

@@ -7,6 +7,7 @@ mod search;
 mod tests;
 
 pub use contexts::{
-    AddedContext, RemovedContexts, add, check, check_name, overwrite, remove_cluster, remove_named, renamed,
+    AddedContext, RemovedContexts, add, check, check_name, overwrite, remove_cluster, remove_named, remove_named_at,
+    renamed,
 };
 pub use search::SearchPath;

@@ -8,9 +8,10 @@ use kelson_host::images::{self, ImageSource};
 use kelson_host::log_export;
 use kelson_kubectl::kubeconfig;
 use kelson_objects::{Object, json_object};
+use kelson_vm::RealNodes;
 
 use super::commandline::Invocation;
-use super::{context, owner};
+use super::{context, create, owner};
 
 /// The resource group of kind's clusters. So `kind delete clusters --all` leaves those of `kelson cluster` alone.
 pub const GROUP: &str = "kind";
@@ -127,7 +128,10 @@ impl KindClusters<'_> {
         // Neither a broken cluster nor a broken kubeconfig prevents the deletion.
         let nodes = region.node_names(name).await.unwrap_or_default();
         let search = context::search_path(self.invocation);
-        let removed = search.files().iter().try_for_each(|file| kubeconfig::remove_named(file, &context::name(name)));
+        // Since the creation, kind itself or another data directory may have reused the name of the context.
+        let server = region.admin_config(name).await.map(|config| config.server).unwrap_or_default();
+        let remove = |file: &PathBuf| kubeconfig::remove_named_at(file, &context::name(name), &server);
+        let removed = search.files().iter().try_for_each(remove);
         region.delete(name, &search).await?;
         eprintln!("Deleted nodes: {}", go_list(&nodes));
         removed.context("failed to update kubeconfig")
@@ -166,6 +170,10 @@ impl KindClusters<'_> {
             bail!("unknown node: {node:?}");
         }
 
+        if !create::has_real_nodes()? && RealNodes::of(&region.data_folder(name).await?).names().is_empty() {
+            eprintln!("No image is loaded, because simulated nodes need none");
+            return Ok(());
+        }
         let loaded = images::load(region, name, source, &nodes).await?;
         for image in &loaded.images {
             eprintln!("Image: {image:?} is present on the nodes {}", go_list(&loaded.nodes));

@@ -65,7 +65,7 @@ fn a_refusal_names_its_cause_and_starts_nothing() {
     let user = user();
     std::fs::write(user.path("six.yaml"), format!("{HEADER}networking: {{ipFamily: ipv6}}")).expect("a file");
     for (line, expected) in [
-        ("create cluster --config six.yaml --image kindest/node:v1.20.0", "KELSON_KIND_SKIP=image,networking.ipFamily"),
+        ("create cluster --config six.yaml --image kindest/node:v1.99.0", "KELSON_KIND_SKIP=image,networking.ipFamily"),
         ("create cluster --name Big", "'Big' is not a valid cluster name"),
         ("create cluster --wait 60", "missing unit"),
         ("build node-image --type source v1.36.0", "KELSON_PROGRAM_DIR"),
@@ -120,4 +120,24 @@ fn a_cluster_has_the_nodes_and_the_context_of_kind() {
     succeeds(&mut kind(&user, "delete clusters --all"));
     assert!(!read().to_string().contains(name));
     assert_eq!(user.traces(), ["home/.kube/config"]);
+}
+
+#[test]
+fn a_project_with_an_old_node_image_gets_a_cluster_and_a_warning() {
+    let user = user();
+    let (status, _, error) = outcome(&mut kind(&user, "create cluster --image kindest/node:v1.31.0@sha256:0"));
+    assert!(status == 0 && error.contains("instead of 1.31.0"), "{error}");
+    let version = user.json("cluster show kind -g kind")["properties"]["currentKubernetesVersion"].to_string();
+    assert!(version.contains("1.33."), "{version}");
+
+    let (status, _, note) = outcome(&mut kind(&user, "load docker-image operator:test"));
+    assert!(status == 0 && note.contains("No image is loaded"), "{note}");
+}
+
+#[test]
+fn a_name_can_end_with_hyphens() {
+    let user = user();
+    succeeds(&mut kind(&user, "create cluster --name test--"));
+    assert_eq!(succeeds(&mut kind(&user, "get nodes --name test--")), "test---control-plane\n");
+    succeeds(&mut kind(&user, "delete cluster --name test--"));
 }

@@ -150,7 +150,10 @@ impl Cluster {
 
     fn new(request: &ClusterRequest<'_>, location: &str, profile: Option<&TestProfile>) -> ArmResult<Cluster> {
         let name = request.name;
-        if !pool::is_label_name(name) || (name.contains('.') && profile.is_none()) {
+        // kind allows final hyphens, and e2e-framework generates such names.
+        let is_of_kind = profile.is_some_and(|profile| profile.kind_cluster.is_some());
+        let stem = if is_of_kind { name.trim_end_matches('-') } else { name };
+        if !pool::is_label_name(stem) || (name.contains('.') && profile.is_none()) {
             let message = format!(
                 "The name {name:?} is invalid: 1 to 63 letters, digits, '-' and '_', with a letter or digit at both ends."
             );
@@ -158,7 +161,7 @@ impl Cluster {
         }
         request.catalogue.check_location(location, "Microsoft.ContainerService/managedClusters")?;
         let properties = json!({
-            "dnsPrefix": name.replace('.', "-"),
+            "dnsPrefix": stem.replace('.', "-"),
             "enableRBAC": true,
             "disableLocalAccounts": false,
             "oidcIssuerProfile": {"enabled": false},

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use comfy_table::{Table, presets};
 use futures_util::FutureExt;
@@ -34,6 +34,9 @@ use crate::{logs, portal};
 /// for each [`NODES_PER_SECOND`] nodes, because all nodes and pods are listed before the first one is Ready.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const NODES_PER_SECOND: u32 = 1_000;
+const DEFAULT_NODES: u32 = 100;
+/// Most nodes that a restart keeps without --nodes. More need a larger quota, which is set before the store opens.
+const MAX_INHERITED_NODES: u32 = 250_000;
 /// What can keep the API server from taking the cluster's own objects.
 const ADMISSION: &str = "validatingadmissionpolicies,validatingwebhookconfigurations,mutatingwebhookconfigurations";
 /// Address of the store port unless a flag names another one.
@@ -43,9 +46,10 @@ const PRIVATE: &[&str] = &["log", "state", "incoming", "logs", "control-plane.lo
 
 #[derive(Args)]
 pub struct DevOptions {
-    /// Number of simulated nodes; none by default with --real-node. Further ones of an earlier start are deleted.
-    #[arg(long, visible_alias = "node-count", default_value_t = 100, default_value_if("real_node", "true", "0"), value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_NODES)))]
-    nodes: u32,
+    /// Number of simulated nodes. Further ones of an earlier start are deleted [default: 100, or more if the data dir
+    /// has more; none with --real-node].
+    #[arg(long, visible_alias = "node-count", value_name = "N", allow_negative_numbers = true, value_parser = clap::value_parser!(u32).range(0..=i64::from(MAX_NODES)))]
+    nodes: Option<u32>,
     /// Kubernetes version, such as 1.35 or v1.35.2. An existing cluster can move to the next minor version [default:
     /// that of the data dir, or the newest].
     #[arg(long, value_name = "VERSION")]
@@ -71,6 +75,9 @@ pub struct DevOptions {
     /// Address for Kubernetes clients; port 0 picks a free one.
     #[arg(long, default_value = "127.0.0.1:6443", value_name = "ADDR")]
     api_listen: SocketAddr,
+    /// Additional host name or address in the API server's certificate, such as the name of a CI service.
+    #[arg(long, env = "KELSON_TLS_SAN", value_name = "NAME", value_delimiter = ',', value_parser = parse_tls_san)]
+    tls_san: Vec<String>,
     #[command(flatten)]
     portal: PortalListen,
     /// A kubeconfig that has the cluster's context, `kelson`, while the cluster runs [default: a file of its own in the
@@ -105,7 +112,12 @@ pub async fn run(options: DevOptions) -> Result<()> {
     folder.make_private(PRIVATE)?;
     logs::local::open(folder.path()).context("cannot write the log file of the data dir")?;
     let data = if options.ephemeral { Data::Memory } else { Data::Dir(folder.path().to_path_buf()) };
-    let store = StoreServer::start(data, etcd_listener, StoreServer::options_for(options.nodes)).await?;
+    let store_options = StoreServer::options_for(options.nodes.unwrap_or(MAX_INHERITED_NODES));
+    let store = StoreServer::start(data, etcd_listener, store_options).await?;
+    let node_count = match options.nodes {
+        Some(count) => count,
+        None => default_node_count(store.simulated_nodes(MAX_NODES).await?, options.real_node)?,
+    };
 
     let version = match options.kubernetes_version {
         Some(version) => version,
@@ -114,9 +126,10 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let flagged = options.components.flagged(version.minor)?;
     let compaction_interval = options.etcd_compaction_interval;
     let settings = ClusterSettings {
-        nodes: options.nodes,
+        nodes: node_count,
         version,
         pki: &folder.path().join("pki"),
+        tls_sans: options.tls_san,
         api_server: &|usual| kelson_kube::Config { compaction_interval, ..flagged.api_server(usual) },
         controllers: flagged.controller_features(FeatureGates::new(version.minor, &[].into())?),
         scheduler: options.components.scheduler(version.minor)?,
@@ -160,15 +173,17 @@ pub async fn run(options: DevOptions) -> Result<()> {
     let earlier = cluster.node_config.clone();
     let ready = async {
         let remedy = format!("look at the log, and at `kubectl --kubeconfig {} get {ADMISSION}`", quote_path(&file));
-        let timeout = STALL_TIMEOUT + Duration::from_secs(1) * options.nodes / NODES_PER_SECOND;
+        let timeout = STALL_TIMEOUT + Duration::from_secs(1) * node_count / NODES_PER_SECOND;
         if tokio::time::timeout(timeout, wait_for_default_namespace(&admin)).await.is_err() {
             tracing::warn!("the namespace default lacks its ServiceAccount or its ConfigMap; {remedy}");
         }
-        if let Err(error) = kelson_nodesim::delete_surplus_nodes(&admin, &earlier).await {
+        if options.nodes.is_some()
+            && let Err(error) = kelson_nodesim::delete_surplus_nodes(&admin, &earlier).await
+        {
             tracing::warn!("nodes of an earlier start stay: {error}; {remedy}");
         }
-        wait_for_nodes(options.nodes, &nodes, timeout, &remedy).await;
-        let ready_nodes = nodes.progress().ready.min(options.nodes as usize);
+        wait_for_nodes(node_count, &nodes, timeout, &remedy).await;
+        let ready_nodes = nodes.progress().ready.min(node_count as usize);
         let mut table = Table::new();
         table.load_preset(presets::NOTHING).add_rows(addresses);
         table.add_row(["kubeconfig", &file.display().to_string()]);
@@ -178,6 +193,30 @@ pub async fn run(options: DevOptions) -> Result<()> {
         announce(table, real, &file, &stop).await;
     };
     cluster.run_until(store, stop.run_until_cancelled(ready).map(|_| Ok(()))).await
+}
+
+/// The number of simulated nodes without --nodes. Only that flag deletes any of the `stored` ones.
+fn default_node_count(stored: u32, has_real_node: bool) -> Result<u32> {
+    let (default, most) = if has_real_node { (0, 0) } else { (DEFAULT_NODES, MAX_INHERITED_NODES) };
+    ensure!(
+        stored <= most,
+        "the data dir has simulated nodes: pass --nodes {stored} to keep them, or a lower number to delete the rest \
+         with their pods"
+    );
+    Ok(stored.max(default))
+}
+
+/// Allows underscores, which the names of containers often have. An empty value adds no name.
+fn parse_tls_san(text: &str) -> Result<String> {
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_host = text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label);
+    ensure!(
+        text.is_empty() || is_host || text.parse::<IpAddr>().is_ok(),
+        "expected a host name or an IP address, without a scheme or port"
+    );
+    Ok(text.to_ascii_lowercase())
 }
 
 /// Where the store port listens. By default a real node has none: its pods with `hostNetwork` reach loopback addresses,
@@ -241,6 +280,13 @@ async fn announce(mut table: Table, real: Option<StartingNode>, kubeconfig: &Pat
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_real_node_does_not_replace_simulated_nodes_without_the_flag() {
+        assert_eq!(default_node_count(0, true).unwrap(), 0);
+        assert!(default_node_count(3, true).unwrap_err().to_string().contains("--nodes 3"));
+        assert_eq!(default_node_count(3, false).unwrap(), DEFAULT_NODES);
+    }
 
     #[test]
     fn a_real_node_closes_the_store_port_unless_it_is_named() {

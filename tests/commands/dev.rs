@@ -117,3 +117,17 @@ fn a_cluster_that_refuses_all_writes_starts_and_names_the_cause() {
     assert!(remedy.contains("--kubeconfig"), "{remedy}");
     assert!(kubectl.ok(&Vec::from_iter(remedy.split(' '))).contains("strict"));
 }
+
+#[test]
+fn the_certificate_has_the_names_of_the_last_start() {
+    let user = User::new();
+    let Some(kubectl) = kelson_skip::peer("KELSON_TEST_KUBECTL", "the names of kelson dev") else { return };
+    start(&user, "--nodes 0 --tls-san earlier.test").kill();
+    let _program = start(&user, "--nodes 0 --kubeconfig config --tls-san ci_service,192.0.2.7");
+    let is_valid = |name: &str| {
+        let flags = ["--kubeconfig=config", "--tls-server-name", name, "get", "--raw=/version"];
+        user.command(&kubectl).args(flags).output().expect("kubectl starts").status.success()
+    };
+    assert_eq!(["ci_service", "192.0.2.7", "localhost", "earlier.test"].map(is_valid), [true, true, true, false]);
+    assert!(user.refusal("dev --tls-san cluster.test:6443").contains("without a scheme or port"));
+}

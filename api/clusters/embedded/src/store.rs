@@ -7,6 +7,7 @@ use anyhow::{Context, Error, Result};
 use kelson_common::tasks::Tasks;
 use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_raft::{Config, Data, Node};
+use kelson_wire::store::Store;
 use tokio::net::TcpListener;
 
 /// Least quota of a store on disk: the largest that etcd recommends.
@@ -50,6 +51,21 @@ impl StoreServer {
             tasks.start("store", kelson_etcd::serve_owner(node.clone(), listener, options, tasks.token()));
         }
         Ok(StoreServer { node, local, url, tasks })
+    }
+
+    /// The number of simulated nodes that the stored cluster had at its last start, up to `limit`.
+    pub async fn simulated_nodes(&self, limit: u32) -> Result<u32> {
+        // Their numbers have no gaps, so a binary search avoids reading all of them.
+        let prefix = kelson_nodesim::Config::default().name_prefix;
+        let mut range = 0..limit;
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            match self.local.get(format!("/registry/minions/{prefix}{middle:05}").into()).await?.object {
+                Some(_) => range.start = middle + 1,
+                None => range.end = middle,
+            }
+        }
+        Ok(range.start)
     }
 
     /// Waits until the store ends by itself.

@@ -1,8 +1,10 @@
 //! Failures of simulated nodes. The simulator reads them from an annotation of the Nodes.
 
+use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use kelson_objects::core::Node;
 use kelson_process::shutdown;
 use kelson_wire::kube::{Client, Gvr, PatchKind};
 use serde::de::IgnoredAny;
@@ -10,6 +12,10 @@ use serde_json::{Value, json};
 
 /// Annotation of a Node with its failure.
 const ANNOTATION: &str = "sim.kelson.dev/chaos";
+/// Start of the provider ID of most simulated nodes.
+const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
+/// The annotations of the others, with their values.
+const SIMULATED_ANNOTATIONS: [(&str, &str); 2] = [("kelson.dev/simulated", "true"), ("kwok.x-k8s.io/node", "fake")];
 
 #[derive(Clone, Copy)]
 pub enum Failure {
@@ -36,6 +42,14 @@ impl Failure {
     }
 }
 
+fn is_simulated(node: &Node) -> bool {
+    // The nodes of a fork keep the metadata of their source, but have an address that a real kubelet rejects.
+    let is_loopback = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    node.spec().provider_id().starts_with(SIMULATED_PROVIDER)
+        || SIMULATED_ANNOTATIONS.iter().any(|&(key, value)| node.metadata().annotations().get(key) == Some(value))
+        || node.status().addresses().iter().any(|entry| is_loopback(entry.address()))
+}
+
 async fn set(client: &Client, nodes: &[String], failure: Failure) -> Result<()> {
     let patch = json!({"metadata": {"annotations": {ANNOTATION: failure.annotation()}}});
     for node in nodes {
@@ -49,7 +63,12 @@ async fn set(client: &Client, nodes: &[String], failure: Failure) -> Result<()> 
 pub async fn fail(client: &Client, nodes: &[String], failure: Failure, duration: Option<Duration>) -> Result<()> {
     // A wrong name must not leave the nodes before it in their failure.
     for node in nodes {
-        client.get::<IgnoredAny>(&Gvr::NODES, "", node).await?;
+        let found: Node = client.get(&Gvr::NODES, "", node).await?;
+        ensure!(
+            is_simulated(&found) || matches!(failure, Failure::None),
+            "node {node} is not simulated, so this failure would have no effect. To stop a real node of a test \
+             cluster, run `kelson cluster exec CLUSTER --node {node} -- systemctl stop kubelet`"
+        );
     }
     set(client, nodes, failure).await?;
     let Some(duration) = duration else { return Ok(()) };

@@ -97,6 +97,7 @@ fn gates_flags_names_and_any_patch_version_hold_through_a_restart_and_an_upgrade
 #[test]
 fn a_mistake_in_the_file_is_named_before_anything_starts() {
     let user = User::new();
+    let absent_config = format!("schedulerFlags: --config {}", user.path("absent.yaml").display());
     for (text, expected) in [
         ("kubernetesVersion: v1.32.1", "Choose 1.33 to 1.37"),
         ("featureGates: {Nonsense: true}", "featureGates: unrecognized feature gate: Nonsense"),
@@ -104,7 +105,7 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
         ("apiServerFlags: {secure-port: 1}", "decides secure-port itself"),
         ("apiServerFlags: {tls-min-version: VersionTLS13}", "decides tls-min-version itself"),
         ("controllerManagerFlags: {nonsense: 1}", "controllerManagerFlags: unknown flag"),
-        ("schedulerFlags: {config: absent.yaml}", "schedulerFlags: --config absent.yaml"),
+        ("schedulerFlags: {config: absent.yaml}", absent_config.as_str()),
         ("apiServerNames: ['a b']", "must be an IP address or a host name"),
         ("simulation: {strikt: true}", "strikt"),
         ("pools: [{nodeName: a}, {nodeName: a}]", "another pool has the name a"),

@@ -142,3 +142,18 @@ fn commands_neither_end_nor_delete_a_region_that_a_user_has_started() {
     assert!(user.refusal("cloud --stop").contains("no region runs"));
     assert!(user.path("home/.local/share/kelson/cloud/region").exists());
 }
+
+#[test]
+fn paths_in_the_flags_of_a_cluster_file_are_relative_to_it() {
+    let user = User::new();
+    let cluster = "{pools: [nodes: 1], schedulerFlags: {config: scheduler.yaml}, apiServerFlags: \
+                   {audit-policy-file: policy.yaml, audit-log-path: audit.log, runtime-config: batch/v1=true}}";
+    let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [level: Metadata]";
+    let scheduler = "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration";
+    std::fs::create_dir(user.path("project")).expect("a folder");
+    for (name, text) in [("cluster.yaml", cluster), ("policy.yaml", policy), ("scheduler.yaml", scheduler)] {
+        std::fs::write(user.path("project").join(name), text).expect("a file");
+    }
+    succeeds(&mut user.kelson("cluster create test --config project/cluster.yaml"));
+    poll::until("the audit log exists", START, || user.path("project/audit.log").metadata());
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU16;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -180,6 +180,23 @@ impl TryFrom<Map<String, Value>> for ComponentFlags {
 impl ComponentFlags {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
+    }
+
+    /// Resolves the relative paths in flags that name files against `folder`.
+    ///
+    /// # Errors
+    /// If `folder` is relative and the working directory is gone.
+    pub fn resolve_paths(&mut self, folder: &Path) -> std::io::Result<()> {
+        let names_file = |name: &str| {
+            name != "runtime-config" && matches!(name.rsplit('-').next(), Some("file" | "config" | "path"))
+        };
+        for value in self.0.iter_mut().filter(|(name, _)| names_file(name)).flat_map(|(_, values)| values) {
+            // A dash stands for standard output.
+            if !matches!(value.as_str(), "" | "-") {
+                *value = std::path::absolute(folder.join(&*value))?.display().to_string();
+            }
+        }
+        Ok(())
     }
 
     /// Each value as `NAME=VALUE`.

@@ -205,6 +205,11 @@ impl ClusterConfig {
             ensure!(!path.as_os_str().is_empty(), "a hostPath or an entry of programDirs is empty");
             *path = std::path::absolute(folder.join(&path))?;
         }
+        for flags in
+            [&mut profile.api_server_flags, &mut profile.controller_manager_flags, &mut profile.scheduler_flags]
+        {
+            flags.resolve_paths(folder)?;
+        }
         Ok(ClusterConfig { file, profile, setup, capacities, names_kinds })
     }
 

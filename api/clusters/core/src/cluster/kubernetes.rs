@@ -288,10 +288,15 @@ impl Kubernetes {
         self.on_each(nodes, &|kubernetes, node| evict(kubernetes, node).boxed()).await
     }
 
-    /// Deletes a pod without waiting for its kubelet.
+    /// Deletes a pod without waiting for its kubelet. A newer pod of the same name stays, because it may run elsewhere.
     pub(super) async fn delete_pod(&self, pod: &ObjectMeta) -> ClusterResult<()> {
-        let now = json!({"apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0});
-        unless_absent(self.client.delete(&Gvr::PODS, &pod.namespace, &pod.name, &now).await)
+        let now = json!({
+            "apiVersion": "v1", "kind": "DeleteOptions", "gracePeriodSeconds": 0, "preconditions": {"uid": &*pod.uid},
+        });
+        match self.client.delete(&Gvr::PODS, &pod.namespace, &pod.name, &now).await {
+            Err(error) if error.is_conflict() => Ok(()),
+            deleted => unless_absent(deleted),
+        }
     }
 
     /// Deletes the pods of a node that `goes` chooses.

@@ -70,3 +70,33 @@ impl Kubernetes {
         result
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use kelson_wire::kube::{Body, BoxError, ObjectMeta, Transport, full};
+    use serde_json::Value;
+
+    use super::*;
+
+    /// An API server on which the pod has been replaced since it was listed.
+    struct ReplacedPod;
+
+    #[async_trait::async_trait]
+    impl Transport for ReplacedPod {
+        async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+            assert_eq!(serde_json::from_slice::<Value>(request.body())?["preconditions"]["uid"], "listed");
+            let status = json!({"kind": "Status", "code": 409, "reason": "Conflict"});
+            Ok(http::Response::builder().status(409).body(full(status.to_string()))?)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_forced_deletion_spares_a_newer_pod_of_the_same_name() {
+        let pod: ObjectMeta =
+            serde_json::from_str(r#"{"namespace": "shop", "name": "db-0", "uid": "listed"}"#).unwrap();
+        Kubernetes::with_transport(Arc::new(ReplacedPod)).delete_pod(&pod).await.unwrap();
+    }
+}

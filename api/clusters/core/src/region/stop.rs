@@ -1,4 +1,4 @@
-//! Stops a cluster. It keeps all objects except the pods without a controller.
+//! Stops a cluster. As in AKS, it loses the pods without a controller, unless it is a test cluster.
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ impl<C: Stored> Fleet<C> {
     /// Ends the processes of a cluster. One that sleeps or does not respond loses its pods at its next start.
     pub(super) async fn stop_cluster(&self, cluster: &C) -> ClusterResult<()> {
         let is_finished = match self.kubernetes(cluster) {
+            _ if cluster.test_profile().is_some() => true,
             Ok(Some(kubernetes)) => delete_standalone_pods(&kubernetes).await.is_ok(),
             _ => false,
         };
@@ -40,7 +41,9 @@ impl<C: Stored> Fleet<C> {
             return Ok(());
         }
         // A user's admission webhook may be in the way, and must not keep the cluster from starting.
-        if let Err(error) = delete_standalone_pods(kubernetes).await {
+        if cluster.test_profile().is_none()
+            && let Err(error) = delete_standalone_pods(kubernetes).await
+        {
             tracing::warn!(%error, "cluster {} keeps standalone pods from before its stop", cluster.name());
         }
         self.unfinished_stops.delete(cluster.uid()).await

@@ -165,6 +165,18 @@ fn a_running_server_is_driven_and_left_as_it_was() {
 }
 
 #[test]
+fn a_running_server_with_keys_under_the_prefix_is_refused() {
+    let server = Server::start(&Kind::Kelson);
+    let url = server.url();
+    let limit = Duration::from_secs(RUN);
+    let put = kelson_wire::pb::etcdserverpb::PutRequest { key: "/registry/bench/mine".into(), ..Default::default() };
+    let pool = ConnectionPool::connect(&url, 1, 1, limit).expect("a connection");
+    pool.call(Method::Put, frame(&put), limit).expect("a put");
+    let (success, _, said) = bench(&["--scale", "0.005", "--endpoint", &url, "--workload", "put-1-client"]);
+    assert!(!success && said.contains("already has keys"), "{said}");
+}
+
+#[test]
 fn a_picture_is_drawn_and_bad_input_names_its_flag() {
     let (success, svg, said) =
         bench(&["--scale", "0.005", "--workload", "put-1-client", "--peer", KELSON, "-o", "svg"]);

@@ -9,7 +9,7 @@ mod watch;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::data::{KEY_LENGTH, everything};
+use crate::data::{KEY_LENGTH, ROOT, everything};
 use crate::source::{Fill, Put, decode};
 use crate::{ConnectionPool, Failures, Load, Method, Outcome, Pacing, RunControl, Source, frame};
 use anyhow::{Context, Result, ensure};
@@ -124,6 +124,9 @@ impl Bench<'_> {
         let server = short.as_ref().unwrap_or(side).start(setup, self.folder, self.deadline)?;
         let pool = server.connect(workload.connections, self.threads, self.deadline)?;
         let mut run = Run { bench: self, workload, server, pool, next: 0 };
+        if !side.is_program() {
+            run.check_prefix_is_unused()?;
+        }
         let result = match workload.kind {
             Kind::Put | Kind::Delayed | Kind::Get { .. } | Kind::Guarded | Kind::Mixed => run.requests(rate),
             Kind::List | Kind::Pages { .. } => run.list(),
@@ -247,6 +250,19 @@ impl Run<'_> {
         figures.set_latency(LATENCY, &outcome.latencies);
         self.note_memory(&mut figures)?;
         Ok(figures)
+    }
+
+    /// The run overwrites and deletes the keys under its prefix, so all of them must be its own.
+    fn check_prefix_is_unused(&self) -> Result<()> {
+        let (key, range_end) = everything();
+        let request = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
+        let found: RangeResponse = decode(self.pool.call(Method::Range, frame(&request), self.bench.deadline)?)?;
+        ensure!(
+            found.count == 0,
+            "--endpoint already has keys under {ROOT}. If an interrupted run left them, delete them with `etcdctl del \
+             --prefix {ROOT}`"
+        );
+        Ok(())
     }
 
     /// Takes the keys out of a store that goes on after the run: some at a time, for it does nothing else meanwhile.

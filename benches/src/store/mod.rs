@@ -39,8 +39,8 @@ pub struct StoreBench {
     /// An etcd to compare with, or another kelson; without it, our side alone is measured.
     #[arg(long, value_name = "BINARY", conflicts_with = "endpoint")]
     peer: Option<PathBuf>,
-    /// Drive a server that runs already, in place of one that is started here; its keys under /registry/bench/ are
-    /// removed.
+    /// Drive a server that runs already, in place of one that is started here; it must have no keys under
+    /// /registry/bench/.
     #[arg(long, value_name = "URL", conflicts_with = "server")]
     endpoint: Option<String>,
     /// The kelson to measure [default: this program].

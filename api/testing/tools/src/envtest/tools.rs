@@ -17,6 +17,14 @@ pub fn create(directory: &Path, uses_sudo: bool) -> Result<String> {
     std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
     let directory = directory.canonicalize()?;
     ensure!(std::env::join_paths([&directory]).is_ok(), "a directory on the PATH has no colon: choose another one");
+    // The wrapper passes commands on to the real Docker, which package managers often install as a link.
+    let is_wrapper = |target: PathBuf| target.ends_with(format!("docker-{ENVTEST_VERSION}"));
+    let docker = directory.join("docker");
+    ensure!(
+        docker.canonicalize().ok().is_none_or(is_wrapper),
+        "{} is another program: choose another directory",
+        docker.display()
+    );
     let own = quote_path(&std::env::current_exe().context("this program's path")?);
     let sudo = if uses_sudo { format!("env {SUDO_VARIABLE}=true ") } else { String::new() };
     install(&directory, "kind", &format!("{sudo}{own}"))?;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use http::Method;
-use kelson_common::file::replace_private;
+use kelson_common::file::{replace_private, unless_absent};
 use kelson_objects::Object;
 use kelson_wire::url::Escaped;
 use serde_json::Value;
@@ -30,6 +30,24 @@ pub const ON_DEMAND_FLAG: &str = "on-demand";
 /// File in the data directory of such a region. It holds [`TEMPORARY`] if the command created the directory.
 const MARKER: &str = "on-demand";
 const TEMPORARY: &str = "This directory is deleted with its last cluster.\n";
+/// What a region creates in its data directory. The marker comes last, so that an interrupted deletion is repeated.
+const REGION_ENTRIES: [&str; 15] = [
+    "az.sh",
+    "azure",
+    "cloud.lock",
+    "cloud.log",
+    "clusters",
+    CONNECTION,
+    "pki",
+    "portal.sock",
+    "profiles",
+    "programs",
+    "region",
+    "secret",
+    "terraform.sh",
+    "uploads",
+    MARKER,
+];
 /// Attempts to lock a data directory that other commands delete meanwhile.
 const MAX_ATTEMPTS: usize = 100;
 /// Longest wait for the clusters of a region that was started again.
@@ -216,7 +234,16 @@ async fn is_empty(client: &RegionClient) -> Result<bool> {
 
 fn remove_if_temporary(folder: &Path) -> Result<()> {
     if std::fs::read_to_string(folder.join(MARKER)).is_ok_and(|text| text == TEMPORARY) {
-        std::fs::remove_dir_all(folder).with_context(|| format!("cannot delete {}", folder.display()))?;
+        for path in REGION_ENTRIES.map(|name| folder.join(name)) {
+            let removed = if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) };
+            unless_absent(removed).with_context(|| format!("cannot delete {}", path.display()))?;
+        }
+        match std::fs::remove_dir(folder) {
+            Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => {
+                eprintln!("keeping {}, because it contains other files", folder.display());
+            }
+            removed => removed.with_context(|| format!("cannot delete {}", folder.display()))?,
+        }
         if folder.ends_with("kelson/cloud") {
             // This fails if `kelson dev` has data there.
             let _ = folder.parent().map(std::fs::remove_dir);

@@ -19,7 +19,7 @@ use serde_json::Value;
 
 use crate::component_flags::FlaggedSettings;
 use crate::images::{self, ImageSource};
-use crate::{node_programs, sudo};
+use crate::{downloads, node_programs, sudo};
 
 /// Time between two counts of the nodes of a new cluster, and the time that each node adds: a count lists all of them.
 const COUNT_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,6 +31,8 @@ pub struct Creation {
     name: String,
     document: Value,
     profile: TestProfile,
+    /// The profile's folders of programs that are in the caller's cache.
+    cached_programs: Vec<PathBuf>,
     images: Vec<PathBuf>,
     /// Each object with its file.
     manifests: Vec<(PathBuf, Value)>,
@@ -88,10 +90,13 @@ impl Creation {
             eprintln!("warning: only the kubelet and kube-proxy of real nodes follow these gates: {}", idle.join(", "));
         }
 
+        let mut cached_programs = config.profile.program_dirs.clone();
+        cached_programs.retain(|folder| downloads::is_cached(folder));
         Ok(Creation {
             name: name.into(),
             document: config.document()?,
             profile: config.profile,
+            cached_programs,
             images: config.setup.images,
             manifests: manifests.into_iter().map(|manifest| (manifest.file, manifest.object)).collect(),
             kubeconfig: None,
@@ -163,13 +168,19 @@ impl Creation {
         let name = &self.name;
         let nodes = node_count(&self.document);
         ensure!(clusters.find(name).await?.is_none(), "the cluster {name} already exists");
+        let document = sudo::owner::with_creator(self.document.clone());
+        let mut profile = self.profile.clone();
         if !clusters.is_remote() {
             self.check_sockets(clusters).await?;
+            for folder in profile.program_dirs.iter_mut().filter(|folder| self.cached_programs.contains(folder)) {
+                let copied = downloads::copy_to_region(folder, &clusters.session.folder);
+                *folder = copied.with_context(|| format!("cannot copy {} to the data dir", folder.display()))?;
+            }
         }
         eprintln!("starting the control plane and {}", progress::count(nodes, "node"));
         let mut progress = Progress::new("nodes", nodes);
         let created = tokio::select! {
-            created = clusters.create_for_tests(name, &self.document, &self.profile) => created,
+            created = clusters.create_for_tests(name, &document, &profile) => created,
             never = self.count_nodes(clusters, nodes, &mut progress) => match never {},
         };
         progress.finish();

@@ -16,7 +16,7 @@ use crate::sudo;
 /// Variable with the folder of the cache.
 const VARIABLE: &str = "KELSON_PROGRAM_CACHE";
 /// File in each entry with its origins as comments, and the checksums of its programs as `sha256sum` prints them.
-const CONTENTS: &str = "SHA256SUMS";
+pub(super) const CONTENTS: &str = "SHA256SUMS";
 
 /// The folder of the cache. It need not exist.
 pub fn folder() -> Result<PathBuf> {

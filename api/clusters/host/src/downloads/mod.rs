@@ -6,6 +6,7 @@
 mod cache;
 mod catalog;
 mod checksums;
+mod in_use;
 mod source;
 
 use std::fs::{self, File};
@@ -19,6 +20,7 @@ use flate2::read::GzDecoder;
 pub use self::cache::folder as cache_folder;
 pub use self::catalog::Component;
 use self::catalog::{Artifact, Content};
+pub(crate) use self::in_use::{copy_to_region, is_cached};
 use self::source::Source;
 
 /// Largest download and largest unpacked program, in bytes. The largest real one has about 100 MiB.

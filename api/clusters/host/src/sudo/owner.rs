@@ -1,13 +1,33 @@
-//! Gives the files that a command writes under sudo to the calling user.
+//! Gives the files and clusters that a command creates under sudo to the calling user.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use kelson_programs::flags::tool::variable;
+use serde_json::Value;
 
 /// Variable with the caller's `UID:GID`.
 pub(super) const VARIABLE: &str = "KELSON_KIND_OWNER";
+/// Tag of a cluster in root's region with the UID of the user that created it.
+const CREATOR_TAG: &str = "kelson-creator";
+
+fn calling_user() -> Option<String> {
+    Some(variable(VARIABLE)?.split_once(':')?.0.to_owned())
+}
+
+/// Records the caller in the document of a new cluster, if this process runs for one.
+pub(crate) fn with_creator(mut cluster: Value) -> Value {
+    if let Some(user) = calling_user() {
+        cluster["tags"][CREATOR_TAG] = user.into();
+    }
+    cluster
+}
+
+/// Whether a cluster belongs to the user of this command. Root's region is shared by all users that call sudo.
+pub fn is_of_caller(cluster: &Value) -> bool {
+    calling_user().is_none_or(|user| cluster["tags"][CREATOR_TAG] == user)
+}
 
 /// Runs `write`, which creates `path` with its parents, or adds entries to it. Earlier files keep their owners.
 pub async fn for_caller(path: &Path, write: impl Future<Output = Result<()>>) -> Result<()> {

@@ -1,6 +1,7 @@
 //! `kelson cluster`: managed clusters without the Azure CLI.
 
 mod root_region;
+mod versions;
 
 use std::path::PathBuf;
 
@@ -8,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Args, Subcommand};
 use http::Method;
 use kelson_commands::region::{
-    CONNECTION, Clusters, RegionStart, Tier, cluster_command, in_region, is_remote, open_region,
+    CONNECTION, Clusters, RegionStart, Tier, cluster_command, group_of, in_region, is_remote, open_region,
 };
 use kelson_host::{log_export, sudo};
 use kelson_kubectl::kubeconfig::SearchPath;
@@ -145,9 +146,12 @@ struct Delete {
     /// Names of the clusters.
     #[arg(value_name = "NAME", required_unless_present = "all", value_parser = names::parse)]
     names: Vec<String>,
-    /// Delete all clusters of the resource group.
+    /// Delete all your clusters of the resource group; without -g, also those of `kelson kind`.
     #[arg(long, conflicts_with = "names")]
     all: bool,
+    /// Whether `all` extends to the resource group of `kelson kind`.
+    #[arg(skip)]
+    includes_kind: bool,
     /// Succeed although a cluster does not exist.
     #[arg(long)]
     ignore_not_found: bool,
@@ -201,7 +205,7 @@ async fn dispatch(mut options: Cluster) -> Result<()> {
     }
     let of_root = match &mut options.command {
         Command::List if has_two_regions => root_region::list(group).await?,
-        Command::Delete(flags) if has_two_regions => root_region::delete(flags, group.unwrap_or(DEFAULT_GROUP)).await?,
+        Command::Delete(flags) if has_two_regions => root_region::delete(flags, group).await?,
         _ => Vec::new(),
     };
 
@@ -238,7 +242,9 @@ async fn dispatch(mut options: Cluster) -> Result<()> {
     let clusters = Clusters { session: &session, group: group.unwrap_or(DEFAULT_GROUP) };
     let done = match command {
         Command::List => list(&clusters, group.is_some(), of_root, format).await,
-        Command::Delete(flags) => delete(&clusters, flags, of_root, format).await,
+        Command::Delete(flags) => {
+            delete(&clusters, Delete { includes_kind: group.is_none(), ..flags }, of_root, format).await
+        }
         Command::Advance(flags) => flags.run(&clusters, group.is_some(), format).await,
         command => execute(command, &clusters, options.output).await,
     };
@@ -265,15 +271,16 @@ async fn execute(command: Command, clusters: &Clusters<'_>, output: Option<Outpu
         Command::Upgrade { cluster: Named { name }, kubernetes_version, control_plane_only, force, dry_run: false } => {
             let kubernetes_version = kubernetes_version.context("--kubernetes-version is missing")?;
             during("upgrade", clusters.upgrade(&name, &kubernetes_version, !control_plane_only, force)).await?;
-            (name, format!("is upgraded to {kubernetes_version}"))
+            let outcome = versions::after_upgrade(clusters, &name, &kubernetes_version).await;
+            (name, outcome)
         }
         Command::Tier { cluster: Named { name }, tier } => {
             during("tier", clusters.set_tier(&name, tier)).await?;
             (name, format!("has the tier {tier:?}"))
         }
         Command::Rollback(Named { name }) => {
-            during("rollback", clusters.roll_back(&name)).await?;
-            (name, "is rolled back".into())
+            let outcome = during("rollback", versions::roll_back(clusters, &name)).await?;
+            (name, outcome)
         }
         Command::Abort(Named { name }) if advance::abort(clusters, &name).await? => {
             (name, "has stopped advancing".into())
@@ -359,7 +366,7 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, of_root: Vec<Value>, for
     if flags.all && !flags.ignore_not_found && clusters.group != DEFAULT_GROUP {
         clusters.session.client.call(Method::GET, &format_url!("/resourceGroups/{}", clusters.group), None).await?;
     }
-    let mut found = if flags.all { clusters.list().await? } else { Vec::new() };
+    let mut found = if flags.all { select_all(clusters, flags.includes_kind).await? } else { Vec::new() };
     for name in &flags.names {
         let cluster = if flags.ignore_not_found { clusters.find(name).await? } else { Some(clusters.get(name).await?) };
         let is_new = |cluster: &Value| found.iter().all(|other| Resource::of(other).id() != Resource::of(cluster).id());
@@ -367,7 +374,9 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, of_root: Vec<Value>, for
         found.extend(new);
     }
     let search = SearchPath::new(flags.kubeconfig.as_deref());
-    for name in Resource::of_slice(&found).iter().map(Resource::name) {
+    for cluster in &found {
+        let name = Resource::of(cluster).name();
+        let clusters = Clusters { session: clusters.session, group: group_of(cluster) };
         for (file, removed) in during("delete", clusters.delete(name, &search)).await? {
             if removed.names != [name] {
                 eprintln!("removed from {}: the contexts {}", file.display(), removed.names.join(", "));
@@ -379,6 +388,27 @@ async fn delete(clusters: &Clusters<'_>, flags: Delete, of_root: Vec<Value>, for
     }
     found.extend(of_root);
     print_deleted(&found, format)
+}
+
+/// The clusters that `delete --all` applies to. Names the others, so that none keeps running unnoticed.
+async fn select_all(clusters: &Clusters<'_>, includes_kind: bool) -> Result<Vec<Value>> {
+    let mut selected = Vec::new();
+    for cluster in clusters.session.client.all_clusters().await? {
+        let group = group_of(&cluster);
+        let is_of_kind = includes_kind && group.eq_ignore_ascii_case(kelson_testing::kind::GROUP);
+        let reason = if !is_of_kind && !group.eq_ignore_ascii_case(clusters.group) {
+            "is in another resource group"
+        } else if !sudo::owner::is_of_caller(&cluster) {
+            "may belong to another user"
+        } else {
+            selected.push(cluster);
+            continue;
+        };
+        let name = Resource::of(&cluster).name();
+        let command = cluster_command(&clusters.session.folder, group, &format!("delete {name}"));
+        eprintln!("keeping {name}, which {reason}; `{command}` deletes it");
+    }
+    Ok(selected)
 }
 
 fn print_deleted(clusters: &[Value], format: OutputFormat) -> Result<()> {

@@ -10,7 +10,7 @@ use kelson_host::sudo;
 use kelson_kubectl::kubeconfig::SearchPath;
 use serde_json::Value;
 
-use super::{Command, Delete};
+use super::{Command, DEFAULT_GROUP, Delete};
 use crate::cloud::names::Named;
 
 /// The arguments of this process, for its copy under sudo.
@@ -38,15 +38,16 @@ pub async fn list(group: Option<&str>) -> Result<Vec<Value>> {
 }
 
 /// Deletes root's clusters, and returns them. The names of the user's own ones stay in `flags`.
-pub async fn delete(flags: &mut Delete, group: &str) -> Result<Vec<Value>> {
-    let own = sudo::own_names(group).await;
+pub async fn delete(flags: &mut Delete, group: Option<&str>) -> Result<Vec<Value>> {
+    let own = sudo::own_names(group.unwrap_or(DEFAULT_GROUP)).await;
     let is_of_root = |name: &mut String| !own.iter().any(|own| own.eq_ignore_ascii_case(name.as_str()));
     let names: Vec<String> = flags.names.extract_if(.., is_of_root).collect();
     if names.is_empty() && !flags.all {
         return Ok(Vec::new());
     }
 
-    let mut arguments = Vec::from(["cluster", "delete", "--output=json", "-g", group].map(OsString::from));
+    let mut arguments = Vec::from(["cluster", "delete", "--output=json"].map(OsString::from));
+    arguments.extend(group.map(|group| format!("--resource-group={group}").into()));
     if let Some(file) = &flags.kubeconfig {
         arguments.extend([OsString::from("--kubeconfig"), file.into()]);
     }

@@ -13,6 +13,7 @@ use anyhow::{Context, Result};
 use kelson_commands::region::require_local;
 use kelson_host::sudo::{self, owner};
 
+pub use self::clusters::GROUP;
 pub use self::commandline::{Invocation, KindCommand};
 pub(crate) use self::create::SUDO_VARIABLE;
 

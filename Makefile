@@ -59,7 +59,7 @@ export KELSON_TEST_AXE = $(wildcard $(PEERS)/axe/node_modules/axe-core/axe.min.j
 
 # The last release, and where its sources and its programs are kept: one for each profile, so that a benchmark cannot
 # take an unoptimised one. Any of them serves the tests.
-RELEASE := 46c9bc83
+RELEASE := 3b11171f
 RELEASED := $(CACHE)/released/$(RELEASE)
 export KELSON_TEST_RELEASED ?= $(firstword $(wildcard $(RELEASED)/*/bin/kelson))
 

@@ -10,19 +10,22 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::cluster::{Cluster, KELSON, START, free_port, peer, start_dev};
+use crate::commands::uninstall::private_machine;
 use crate::kubectl::Kubectl;
 use crate::poll;
 use crate::program::Program;
 
 mod commands;
 mod continuous_backup;
+mod hosted;
 mod items;
+mod migration;
 mod region;
 mod server;
 mod upgrade;
 
 /// Releases (commits) that must stay compatible.
-const RELEASES: [&str; 4] = ["70dc292", "f4f88b1", "c0788007", "46c9bc83"];
+const RELEASES: [&str; 5] = ["70dc292", "f4f88b1", "c0788007", "46c9bc83", "3b11171f"];
 
 /// Flags of a restore for the member that [`alone`] starts.
 const ALONE: [&str; 3] = [
@@ -64,11 +67,50 @@ fn assert_kept(path: &str, before: &Value, now: &Value, changing: &[&str]) {
     }
 }
 
+/// The same for a JSON file of a release.
+#[track_caller]
+fn assert_json_kept(release: &str, name: &str, now: &str, changing: &[&str]) {
+    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
+    assert_kept(&format!("{release}/{name}"), &parse(&text(release, name)), &parse(now), changing);
+}
+
+/// Runs a script in `folder` with a network, /etc, /run and /var/lib of its own. `$0` is the binary, and `retry`
+/// repeats a command until it succeeds. Returns a reader of the files of `folder`, or `None` if the test is skipped.
+fn run_on_private_machine<'a>(folder: &'a Path, script: &str) -> Option<impl Fn(&str) -> String + use<'a>> {
+    const SETUP: &str = r#"
+        cd "$HOME"
+        ip link set lo up
+        kubectl() { "$KUBECTL" "$@"; }
+        etcdctl() { "$ETCDCTL" "$@"; }
+        retry() {
+            deadline=$(($(date +%s) + TIMEOUT))
+            until "$@"; do [ "$(date +%s)" -lt $deadline ]; sleep 0.2; done
+        }
+    "#;
+    let what = "released data at fixed paths";
+    if !private_machine("ip link set lo up").output().is_ok_and(|done| done.status.success()) {
+        kelson_skip::skip(what, "iproute2, and the permission for `unshare --mount`");
+        return None;
+    }
+    let mut command = private_machine(&format!("{SETUP}{script}"));
+    command.env("KUBECTL", peer("KELSON_TEST_KUBECTL", what)?).env("ETCDCTL", peer("KELSON_TEST_ETCDCTL", what)?);
+    succeeds(command.env("HOME", folder).env("TIMEOUT", START.to_string()).output().expect("unshare starts"));
+    Some(|name: &str| std::fs::read_to_string(folder.join(name)).expect("a file that the script writes"))
+}
+
 /// Unpacks an archive of a release.
 pub fn unpack(release: &str, name: &str) -> TempDir {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let packed = file(release, &format!("{name}.tar.gz"));
-    succeeds(Command::new("tar").arg("-xzf").arg(packed).arg("-C").arg(folder.path()).output().expect("tar starts"));
+    succeeds(
+        Command::new("tar")
+            .args(["--no-same-owner", "-xzf"])
+            .arg(packed)
+            .arg("-C")
+            .arg(folder.path())
+            .output()
+            .expect("tar starts"),
+    );
     folder
 }
 
@@ -108,15 +150,20 @@ fn the_data_of_one_member_opens_completely() {
 #[test]
 fn a_store_with_segments_opens_completely() {
     let Some(etcdctl) = peer("KELSON_TEST_ETCDCTL", "the segments of a released store") else { return };
-    let folder = unpack("46c9bc83", "segments");
-    let data = folder.path().join("alone");
-    let files = crate::servers::machine::files(&data.join("state"));
-    for kind in ["vlog", "val"] {
-        assert!(files.iter().any(|file| file.extension().is_some_and(|ending| ending == kind)), "{kind}: {files:?}");
-    }
+    for release in &RELEASES[3..] {
+        let folder = unpack(release, "segments");
+        let data = folder.path().join("alone");
+        let files = crate::servers::machine::files(&data.join("state"));
+        for kind in ["vlog", "val"] {
+            assert!(
+                files.iter().any(|file| file.extension().is_some_and(|ending| ending == kind)),
+                "{kind}: {files:?}"
+            );
+        }
 
-    for start in ["first", "second"] {
-        assert_eq!(alone(&etcdctl, &data), text("46c9bc83", "segments.txt"), "{start} start");
+        for start in ["first", "second"] {
+            assert_eq!(alone(&etcdctl, &data), text(release, "segments.txt"), "{release}, {start} start");
+        }
     }
 }
 
@@ -208,8 +255,7 @@ fn a_cluster_of_kelson_dev_goes_on() {
 fn applied_objects_go_on(kubectl: &Kubectl, release: &str) {
     let files = ["-f", "tests/released/definition.yaml", "-f", "tests/released/applied.yaml"];
     let now = kubectl.ok(&[&["get", "--show-managed-fields", "-o", "json"], &files[..]].concat());
-    let parse = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
-    assert_kept(release, &parse(&text(release, "applied.json")), &parse(&now), &[]);
+    assert_json_kept(release, "applied.json", &now, &[]);
 
     let apply = |manager: &str, data: &str| {
         let manifest = format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: applied}}, data: {data}}}");

@@ -72,6 +72,8 @@ fn _backups_are_unwind_safe(
     (settings, archive, source)
 }
 
+#[path = "3b11171f/items/mod.rs"]
+mod at_3b11171f;
 #[path = "46c9bc83/items/mod.rs"]
 mod at_46c9bc83;
 #[path = "70dc292/items.rs"]

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Writes the data of one released build for tests/released: tests/released/make.sh KELSON ETCDCTL DIR, where KELSON is that build.
-# The addresses are part of the data: members keep their peer URLs. The region needs the program `faketime`.
+# The addresses are part of the data: members keep their peer URLs. `etcd` and `faketime` must be on the PATH.
 set -euo pipefail
 here=$(dirname "$(realpath "$0")") kelson=$(realpath "$1") etcdctl=$(realpath "$2") out=$(realpath -m "$3")
 mkdir -p "$out"
@@ -78,7 +78,45 @@ pack continuous continuous backup.key
 extract --to-revision 20
 "$kelson" snapshot status point.db -o json >"$out/continuous-point.json"
 
+echo "a second history in that backup, from a store that was restored to an earlier revision"
+rm -r alone
+"$kelson" snapshot restore point.db --name alone --data-dir alone --initial-cluster alone=http://127.70.29.1:2380 \
+  --initial-advertise-peer-urls http://127.70.29.1:2380
+member 127.70.29.1 alone alone=http://127.70.29.1:2380
+pid=$!
+healthy
+"$kelson" snapshot record continuous --key-file backup.key --endpoints "$endpoint" --interval 3s &
+recorder=$!
+until extract --history 2 >/dev/null 2>&1; do kill -0 $recorder; sleep 0.2; done
+ctl put --lease "$(ctl lease grant 8000000 | cut -d' ' -f2)" diverged "after the restore" >/dev/null
+ctl role add reader >/dev/null
+ctl user add ann:secret >/dev/null
+everything >"$out/histories.txt"
+kill $recorder; wait $recorder
+kill $pid; wait $pid || true
+pack histories continuous backup.key
+"$kelson" snapshot list continuous -o json >"$out/histories-list.json"
+
+echo "etcd, and a member that was killed while it followed etcd"
+endpoint=http://127.70.29.5:2379
+place() { echo --data-dir "$1" --{listen,advertise}-client-urls="http://$2:2379" --{listen,initial-advertise}-peer-urls="http://$2:2380" --initial-cluster="default=http://$2:2380"; }
+read -ra flags < <(place etcd 127.70.29.5)
+etcd "${flags[@]}" >etcd.log 2>&1 &
+source=$!
+healthy
+fill
+read -ra flags < <(place follower 127.70.29.6)
+"$kelson" migrate --follow --from "$endpoint" -- "${flags[@]}" >follower.log 2>&1 &
+pid=$!
+until "$kelson" migrate status --data-dir follower 2>/dev/null; do kill -0 $pid; sleep 0.2; done
+kill -9 $pid; wait $pid || true
+ctl put missed "while the member was down" >/dev/null
+everything >"$out/migration.txt"
+kill $source; wait $source || true
+pack migration etcd follower
+
 echo "three members, of which one was away for the last writes"
+endpoint=http://127.70.29.1:2379
 all=m1=http://127.70.29.1:2380,m2=http://127.70.29.2:2380,m3=http://127.70.29.3:2380
 for i in 1 2 3; do member 127.70.29.$i m$i "$all"; pids[i]=$!; done
 healthy
@@ -118,7 +156,8 @@ pack dev dev
 
 echo "a server, and a backup of it from before its last change"
 server() { "$kelson" server "$@" --data-dir server; }
-server --no-node --name first --bind-address 127.70.29.4 --api-port 16443 --peer-port 12380 --kubernetes-version 1.36 >server.log 2>&1 &
+server --no-node --name first --bind-address 127.70.29.4 --api-port 16443 --peer-port 12380 --kubernetes-version 1.36 \
+  --cluster-domain k8s.example.com >server.log 2>&1 &
 pid=$!
 until grep -q '^ready' server.log; do kill -0 $pid; sleep 0.2; done
 kubectl=(kubectl --kubeconfig server/admin.kubeconfig)
@@ -129,8 +168,8 @@ kubectl=(kubectl --kubeconfig server/admin.kubeconfig)
 "${kubectl[@]}" create token robot --duration=87600h >robot.txt
 "${kubectl[@]}" get namespaces,deployments,secrets,serviceaccounts -A --no-headers \
   -o custom-columns=KIND:kind,NAMESPACE:metadata.namespace,NAME:metadata.name,UID:metadata.uid | sort >"$out/server.txt"
-# This gives keys.json format 2. The token of the robot is from the earlier key.
-server rotate service-account-key
+# An RSA key and the domain give keys.json format 3. The token of the robot is from the earlier key.
+server rotate service-account-key --algorithm RS256
 server backup
 server token >server-token.txt
 "${kubectl[@]}" create configmap later

@@ -1,5 +1,5 @@
 //! The server of a release: its directory, and the backup in it, which is from before the ConfigMap `later`. That of
-//! 46c9bc83 has a rotated key of service accounts, and so format 2 of `keys.json`.
+//! 46c9bc83 has a rotated key of service accounts, and so format 2 of `keys.json`. That of 3b11171f has format 3.
 
 use std::collections::BTreeSet;
 use std::path::Path;

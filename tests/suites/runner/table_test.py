@@ -47,7 +47,7 @@ class TableTest(unittest.TestCase):
         database = make("--print-data-base", "help")
         # Being listed as phony is not enough: a target has prerequisites or a recipe.
         targets = set(re.findall(r"^([a-z][\w-]*):(?: [^=\n]+$|\n(?:#.*\n)*\t)", database, re.MULTILINE))
-        released = (REPOSITORY / "tests/released/46c9bc83/make-targets.txt").read_text().split()
+        released = (REPOSITORY / "tests/released/3b11171f/make-targets.txt").read_text().split()
         self.assertEqual({*released, *read_table().suites} - targets, set())
 
     def test_help_describes_each_suite_once(self) -> None:

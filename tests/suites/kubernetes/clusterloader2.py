@@ -1,6 +1,6 @@
 """Kubernetes' load test on Kelson as four processes, and then on etcd with Kubernetes' three programs.
 
-clusterloader2 and its `testing/load/config.yaml` are those of a checkout of kubernetes/perf-tests, unmodified. The
+The caller supplies the clusterloader2 binary and the folder with its unmodified `testing/load/config.yaml`. The
 nodes of both sides are `kelson nodesim`. Prints CPU time and peak memory of each process, and their ratios.
 """
 
@@ -41,7 +41,7 @@ TITLES = {KELSON: "Kelson", KUBERNETES: "Kubernetes"}
 ROLES = dict(zip(PROGRAMS, ("store", "API server", "controllers", "scheduler"), strict=True))
 NODES = "nodesim"
 SECURE_PORTS = {"kube-controller-manager": 10257, "kube-scheduler": 10259}
-# Relative to the folder `clusterloader2` of the checkout.
+# Relative to the folder of the configuration.
 CONFIG = "testing/load/config.yaml"
 
 PODS_PER_SECOND = 50
@@ -86,14 +86,6 @@ def usage(pid: int) -> Usage:
     ticks = sum(map(int, (process / "stat").read_text().rpartition(")")[2].split()[11:13]))
     peak_kib = int((process / "status").read_text().partition("VmHWM:")[2].split()[0])
     return Usage(ticks / os.sysconf("SC_CLK_TCK"), peak_kib / 1024)
-
-
-def build(source: Path, program: Path) -> None:
-    """Go's cache finds what has changed in the checkout. No figure counts the client, so it is not optimised."""
-    print("building clusterloader2 (several minutes, once)", flush=True)
-    flags = ["-trimpath", "-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-ldflags=-s -w"]
-    if subprocess.run(["go", "build", *flags, "-o", program, "./cmd"], cwd=source).returncode:
-        sys.exit(f"`go build` failed in {source}")
 
 
 def require_running(processes: Processes, folder: Path) -> None:
@@ -166,7 +158,7 @@ def load_test(options: argparse.Namespace, folder: Path, processes: Processes) -
     command += [f"--kubeconfig={folder}/kubeconfig", f"--report-dir={folder}/reports", "--v=2"]
     log = folder / "clusterloader2.log"
     # clusterloader2 also takes flags and overrides from its environment.
-    with running(command, log, cwd=options.source, env={}) as client:
+    with running(command, log, cwd=options.configuration, env={}) as client:
         while client.poll() is None:
             require_running(processes, folder)
             time.sleep(0.5)
@@ -229,27 +221,29 @@ def print_table(runs: dict[str, Run]) -> None:
 def parse_arguments() -> argparse.Namespace:
     parser = path_parser(__doc__, "kelson")
     parser.add_argument("peers", type=absolute, help="the folder with etcd and Kubernetes' three programs")
-    parser.add_argument("checkout", type=absolute, help="a checkout of kubernetes/perf-tests")
+    parser.add_argument("configuration", type=absolute, help=f"the folder that has {CONFIG}")
     parser.add_argument("results", type=absolute, help="the folder for logs, reports and the stores' data")
     parser.add_argument("--only", choices=TITLES, help="runs one side")
     parser.add_argument("--nodes", type=int, default=100, metavar="N", help="100 by default; each gets 30 pods")
     parser.add_argument(
         "--overrides", type=absolute, action="append", default=[], metavar="FILE", help="further overrides of the test"
     )
-    parser.add_argument("--clusterloader2", type=absolute, metavar="FILE", help="a program that is built already")
+    on_path = shutil.which("clusterloader2")
+    parser.add_argument("--clusterloader2", type=absolute, default=on_path, metavar="FILE", help="default: on the PATH")
     parser.add_argument("--monitoring-cost", action="store_true", help="the share of scrubbing and metrics, by perf")
     options = parser.parse_args()
 
-    options.source = options.checkout / "clusterloader2"
+    if not options.clusterloader2:
+        parser.error("clusterloader2 is not on the PATH: pass the binary with --clusterloader2 FILE")
     options.sides = [options.only] if options.only else list(TITLES)
     if options.nodes < MIN_NODES:
         parser.error(f"--nodes must be at least {MIN_NODES}")
     if options.monitoring_cost and (options.only != KELSON or not shutil.which("perf")):
         parser.error(f"--monitoring-cost needs --only {KELSON}, and perf on the PATH")
-    files = [options.kelson, options.source / CONFIG, *options.overrides, options.clusterloader2]
+    files = [options.kelson, options.configuration / CONFIG, *options.overrides, options.clusterloader2]
     # `link_programs` would put Kelson in the place of a missing one.
     files += [options.peers / name for name in PROGRAMS if KUBERNETES in options.sides]
-    if missing := [str(file) for file in files if file and not file.is_file()]:
+    if missing := [str(file) for file in files if not file.is_file()]:
         sys.exit(f"there is no file {', '.join(missing)}")
     return options
 
@@ -257,10 +251,6 @@ def parse_arguments() -> argparse.Namespace:
 def main() -> bool:
     options = parse_arguments()
     options.results.mkdir(parents=True, exist_ok=True)
-    if not options.clusterloader2:
-        options.clusterloader2 = options.results / "clusterloader2"
-        if not is_isolated():
-            build(options.source, options.clusterloader2)
     if not is_isolated():
         restart_isolated()
 

@@ -162,13 +162,14 @@ fn end_with_the_reader() {
 fn start(cli: Cli) -> Result<()> {
     let filter = log_filter::parse(&cli.log)?;
     let is_terminal = std::io::stderr().is_terminal();
+    let stderr = kelson_process::log::redacted_stderr;
     if let Command::Dev(_) = cli.command {
-        let layer = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(is_terminal);
+        let layer = tracing_subscriber::fmt::layer().with_writer(stderr).with_ansi(is_terminal);
         tracing_subscriber::registry().with(layer.with_filter(filter)).with(logs::local::layer()).init();
     } else if let Command::Server(server) = &cli.command {
         server.logging_format.install(&cli.log)?;
     } else {
-        tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
+        tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr).with_ansi(is_terminal).init();
     }
     let runtime = match cli.command {
         Command::Controllers(_) | Command::Scheduler(_) => runtime::for_clients(),

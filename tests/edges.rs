@@ -61,7 +61,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "kelson-wire",
         ],
     ),
-    ("kelson-addons", &["kelson-common", "kelson-wire", "kelson-node", "kelson-kubectl"]),
+    ("kelson-addons", &["kelson-common", "kelson-wire", "kelson-node", "kelson-kubectl", "kelson-process"]),
     ("kelson-bolt", &[]),
     (
         "kelson-snapshot",
@@ -95,7 +95,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kelson-backup", &["kelson-common"]),
-    ("kelson-doctor", &["kelson-common", "kelson-wire", "kelson-node"]),
+    ("kelson-doctor", &["kelson-common", "kelson-wire", "kelson-node", "kelson-process"]),
     ("kelson-diagnostics", &["kelson-common", "kelson-process"]),
     ("kelson-bugfinder", &["kelson-common", "kelson-wire", "kelson-schema", "kelson-kube"]),
     (

@@ -185,3 +185,47 @@ fn a_bundle_has_no_planted_secret_also_without_the_server_and_profiling_can_be_o
         }
     }
 }
+
+#[test]
+fn rejected_objects_leave_no_values_in_the_log_the_health_check_or_a_bundle() {
+    let mut cluster = Fixture::start(Machine::new("first"), &[]);
+    let file = cluster.server.data().join("manifests/app.yaml");
+    let write = |password: &str| {
+        let container = json!({"name": "app", "image": "app", "env": [{"name": "LOGIN", "value": password}]});
+        let spec = json!({"restartPolicy": "Never", "containers": [container]});
+        let metadata = json!({"name": "app"});
+        let job_spec = json!({"template": {"spec": spec}});
+        let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": job_spec});
+        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
+        std::fs::write(&file, format!("{job}\n{pod}")).expect("a file");
+    };
+    write("planted-old");
+    cluster.get("/api/v1/namespaces/default/pods/app");
+    write("planted-new");
+
+    // This template is valid, but the controller's pods are not.
+    let container = json!({"name": "app", "image": "planted-image "});
+    let template = json!({"metadata": {"labels": {"app": "a"}}, "spec": {"containers": [container]}});
+    cluster.create(&Gvr::REPLICATION_CONTROLLERS, json!({"metadata": {"name": "a"}, "spec": {"template": template}}));
+
+    let mut health = |reason: &str| {
+        cluster.until(reason, |cluster| match cluster.server.admin(&["health"]) {
+            Err(message) if message.contains(reason) => Ok(message),
+            other => Err(other),
+        })
+    };
+    let rejected = health("field is immutable");
+    assert!(rejected.contains("spec.template") && rejected.contains("Pod app"), "{rejected}");
+    std::fs::write(&file, "login: *planted-anchor").expect("a file");
+    let malformed = health("unknown anchor");
+
+    let program = cluster.server.program.as_mut().expect("it runs");
+    program.wait_for("whitespace", START);
+    let output = program.output();
+    cluster.server.program = None;
+    let log = cluster.server.data().with_file_name("earlier.log");
+    std::fs::write(&log, r#"spec: Invalid value: {"args":["planted-earlier"]}: field is immutable"#).expect("a file");
+    for text in bundle(&cluster.server, "bundle.tar.gz", &log).into_values().chain([rejected, malformed, output]) {
+        assert!(!text.contains("planted"), "{text}");
+    }
+}

@@ -11,6 +11,7 @@ use http_body_util::BodyExt;
 use kelson_objects::documents::ApiResourceList;
 use kelson_objects::meta::{ObjectMeta, Status};
 use kelson_objects::{Object, json_object};
+use kelson_process::redact::without_values;
 use kelson_wire::kube::{GroupVersion, Transport};
 use kelson_wire::url::{Escaped, format_url};
 use serde_json::{Value, json};
@@ -117,9 +118,4 @@ impl Applier {
         }
         Ok((parts.status, bytes))
     }
-}
-
-/// The refusal of a wrong type quotes the value, which can be a password of digits. Refusals reach the log.
-fn without_values(refusal: &str) -> &str {
-    refusal.split_once(", got &").map_or(refusal, |(cause, _)| cause)
 }

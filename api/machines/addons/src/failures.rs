@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use kelson_process::redact::without_values;
 
 /// Time after which deleted objects are created again.
 const RESYNC: Duration = Duration::from_secs(300);
@@ -37,7 +38,7 @@ impl Failures {
             return RESYNC;
         };
 
-        let text = format!("{error:#}");
+        let text = without_values(&format!("{error:#}"));
         if !self.pause.is_zero() && text != self.reported {
             tracing::warn!("manifests are not applied: {text}");
             (self.reporter)(self.task, Some(text.clone()));

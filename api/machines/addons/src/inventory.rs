@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use kelson_common::failpoint;
 use kelson_kubectl::manifest::Manifest;
 use kelson_objects::Object;
@@ -25,6 +25,7 @@ use sha2::{Digest, Sha256};
 use crate::apply::{AnyObject, Applier};
 use crate::failures::Failures;
 use crate::prune;
+use crate::redact::without_values_of;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 /// Label of the ConfigMaps.
@@ -237,7 +238,8 @@ async fn apply(applier: &mut Applier, manifest: &Manifest, before: &Entries, wan
     let entry = Entry { path: location.path, hash, file: file_name(file), is_orphan: false };
     let is_unchanged = before.get(&location.key).is_some_and(|old| old.path == entry.path && old.hash == entry.hash);
     if !is_unchanged || applier.get(&entry.path).await?.is_none() {
-        applier.apply(&entry.path, object).await?;
+        let applied = applier.apply(&entry.path, object).await;
+        applied.map_err(|error| anyhow!(without_values_of(object, &format!("{error:#}"))))?;
     }
     wanted.insert(location.key, entry);
     Ok(())

@@ -14,6 +14,7 @@ mod local_volumes;
 pub mod manifests;
 mod owners;
 mod prune;
+mod redact;
 mod warnings;
 
 use std::pin::Pin;

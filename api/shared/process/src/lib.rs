@@ -11,6 +11,7 @@
 //! | [`client`] | clients of an API server |
 //! | [`interval`] | durations in flags |
 //! | [`log`], [`log_filter`] | the log as text or JSON; the filter of `--log` |
+//! | [`redact`] | error messages without the values that they quote |
 //! | [`output`] | JSON, tables and wrapped help |
 //! | [`progress`] | progress bars |
 //!
@@ -25,6 +26,7 @@ pub mod log;
 pub mod log_filter;
 pub mod output;
 pub mod progress;
+pub mod redact;
 pub mod runtime;
 pub mod shutdown;
 pub mod status;

@@ -26,7 +26,7 @@ pub fn install(values: &FlagValues) -> Result<()> {
         ("json", true) => log::install(&filter, plain.json().boxed()),
         ("json", false) => log::install_json(&filter),
         (_, true) => log::install_text(&filter),
-        (_, false) => log::install(&filter, plain.event_format(Klog).boxed()),
+        (_, false) => log::install(&filter, plain.with_writer(log::redacted_stderr).event_format(Klog).boxed()),
     }
 }
 

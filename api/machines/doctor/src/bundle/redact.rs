@@ -4,21 +4,26 @@ use std::cmp::Reverse;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use kelson_process::redact::{REDACTED, without_values};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use regex::{Captures, Regex, RegexBuilder};
 use serde_json::Value;
 
-const REDACTED: &str = "[redacted]";
 /// Shorter values, such as `true`, would match ordinary text.
 const MIN_SECRET_BYTES: usize = 6;
 /// Parts of the names of flags and variables that hold credentials.
 const SENSITIVE: [&str; 5] = ["credential", "key", "passw", "secret", "token"];
 
 /// The first group of a match stays, and the rest is replaced.
-const PATTERNS: [&str; 10] = [
+const PATTERNS: [&str; 13] = [
     r"(?s)()-----BEGIN[A-Z ]* PRIVATE KEY-----(?:.*?-----END[A-Z ]*-----)?",
     // The refusal of a manifest quotes a value of the wrong type, such as a password of digits. It can have lines.
     r"(, got )&[^}]*[^\n]*",
+    // The kubelet and containerd log containers that fail to start, and the commands and output of probes and hooks.
+    r"(&Container\{|EnvVar\{|\b(?:execCommand|cmd|command)[= ]\[|\b(?:output|err|message)=<)[^\n]*(?:\n\t[^\n]*)*",
+    r#"(\boutput=)"[^\n]*"#,
+    // An environment variable in JSON, in quoted JSON, or in a diff.
+    r#"("[vV]alue\\*": ?|\bValue: *)\\*"[^\n]*"#,
     // JSON Web Tokens, bootstrap tokens, IDs of AWS keys, and the parts of a server's token.
     r"()eyJ[\w-]{8,}(?:\.[\w-]*){0,4}",
     r"()\b[a-z0-9]{6}\.[a-z0-9]{16}\b",
@@ -97,8 +102,9 @@ impl Redactor {
             bytes = pattern.replace_all(&bytes, replacement.as_bytes()).into_owned();
         }
 
+        let lines: Vec<String> = String::from_utf8_lossy(&bytes).split('\n').map(without_values).collect();
         let hide_random = |word: &Captures<'_>| if looks_random(&word[0]) { REDACTED } else { &word[0] }.to_owned();
-        self.encoded.replace_all(&String::from_utf8_lossy(&bytes), hide_random).into_owned()
+        self.encoded.replace_all(&lines.join("\n"), hide_random).into_owned()
     }
 
     /// Redacts each string of a document.
@@ -142,6 +148,12 @@ mod tests {
             "-----BEGIN EC PRIVATE KEY-----\nhunter2\n-----END EC PRIVATE KEY-----",
             ".stringData.pin: expected string, got &value.valueUnstructured{Value:[]interface {}[\"hunter2\"]}",
             ".stringData: expected map, got &{A=hunter2\nB=hunter2\n}",
+            r#"spec.template: Invalid value: {"args":["hunter2"]}: field is immutable"#,
+            r#"err="container &Container{Name:a,Args:[-p hunter2],Env:[]EnvVar{EnvVar{Name:A,Value:hunter2""#,
+            r#""Exec lifecycle hook for Container in Pod failed" execCommand=["login","hunter2"]"#,
+            "\"Probe failed\" output=<\n\tcannot log in with hunter2\n >",
+            r#""Probe failed" output="cannot log in with hunter2""#,
+            r#"-     "Value": "hunter2","#,
             "data: QUJDREVGR0hJSktMhunter2TU5PUA==",
         ] {
             let redacted = redactor.text(line);

@@ -11,6 +11,8 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
+use crate::redact::without_values;
+
 /// Keys of the format. A field with such a name gets an underscore before it.
 const RESERVED: [&str; 6] = ["ts", "logger", "caller", "msg", "v", "level"];
 
@@ -103,7 +105,7 @@ impl Entry {
 
 impl Visit for Entry {
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.add(field.name(), value.into());
+        self.add(field.name(), without_values(value).into());
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
@@ -123,7 +125,7 @@ impl Visit for Entry {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-        self.add(field.name(), format!("{value:?}").into());
+        self.record_str(field, &format!("{value:?}"));
     }
 }
 

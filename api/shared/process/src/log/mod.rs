@@ -6,7 +6,7 @@
 mod json;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
@@ -17,6 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 use crate::log_filter;
+use crate::redact::without_values;
 
 /// Longest filter that is set at run time, in bytes.
 const MAX_FILTER_BYTES: usize = 4096;
@@ -36,6 +37,24 @@ struct Filter {
 static FILTER: OnceLock<Filter> = OnceLock::new();
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
+/// The standard error for text logs, without the values that API errors quote. Each write must be one whole event.
+pub fn redacted_stderr() -> impl Write {
+    RedactedStderr
+}
+
+struct RedactedStderr;
+
+impl Write for RedactedStderr {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let line = without_values(String::from_utf8_lossy(event).trim_end_matches('\n')) + "\n";
+        io::stderr().write_all(line.as_bytes()).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        io::stderr().flush()
+    }
+}
+
 /// Starts the log. `filter` has the syntax of `--log`.
 ///
 /// # Errors
@@ -49,8 +68,8 @@ pub fn install(filter: &str, output: Output) -> Result<()> {
 
 /// [`install`] with Kelson's lines of text.
 pub fn install_text(filter: &str) -> Result<()> {
-    let output = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
-    install(filter, output.with_ansi(std::io::stderr().is_terminal()).boxed())
+    let output = tracing_subscriber::fmt::layer().with_writer(redacted_stderr);
+    install(filter, output.with_ansi(io::stderr().is_terminal()).boxed())
 }
 
 /// [`install`] with the JSON format of Kubernetes. Panics are written in it, too.

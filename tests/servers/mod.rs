@@ -10,6 +10,7 @@ mod diagnosis;
 pub mod fixture;
 pub mod machine;
 mod monitoring;
+mod node_view;
 mod nodes;
 mod preflight;
 mod remedies;

@@ -1,4 +1,6 @@
 //! What nodes and the cluster's add-ons read of Nodes and local volumes, and the annotations that connect them.
+//!
+//! The API server hides other fields of pods, namespaces and volumes from nodes. Add a new one to its `node_view` too.
 
 use std::net::IpAddr;
 

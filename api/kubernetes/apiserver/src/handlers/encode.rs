@@ -9,6 +9,7 @@ use kelson_wire::clock;
 use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
+use super::node_view;
 use crate::cache::Entry;
 use crate::cluster::WriteResult;
 use crate::registry::{Resource, Subresource, strategy};
@@ -89,6 +90,11 @@ pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Answ
     let resource = &request.target.served.resource;
     let body = match request.accept.form {
         Form::Object => text,
+        Form::NodeView => {
+            let mut body = Vec::new();
+            node_view::append(&text, &mut body)?;
+            body.into()
+        }
         Form::Metadata(version) => {
             let mut body = Vec::with_capacity(256);
             append_metadata(&text, version, &mut body);

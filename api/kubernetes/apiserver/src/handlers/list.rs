@@ -16,6 +16,7 @@ use serde_json::json;
 use super::continue_token::Continue;
 use super::corrupt_object;
 use super::encode::{Rows, append_metadata, encoded};
+use super::node_view;
 use super::protobuf_list::{self, CHUNK};
 use crate::cache::{Entry, Scope, Selection, Snapshot};
 use crate::json_scan;
@@ -74,6 +75,7 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
             let form = if resource.codec.is_some() { ItemForm::Object } else { ItemForm::WithoutType };
             (head(&resource.list_kind, &resource.api_version()), form)
         }
+        Form::NodeView => (head(&resource.list_kind, &resource.api_version()), ItemForm::NodeView),
         Form::MetadataList(version) => (head("PartialObjectMetadataList", version), ItemForm::Metadata(version)),
         Form::Metadata(_) => {
             return Err(StatusError::not_acceptable(format!(
@@ -296,6 +298,7 @@ enum ItemForm {
     WithoutType,
     Metadata(&'static str),
     Row(Rows),
+    NodeView,
 }
 
 /// Encodes a list piece by piece.
@@ -322,6 +325,7 @@ impl Items {
                 ItemForm::Object => chunk.extend_from_slice(&text),
                 ItemForm::WithoutType => json_scan::append_without(&text, &["apiVersion", "kind"], &mut chunk),
                 ItemForm::Metadata(version) => append_metadata(&text, version, &mut chunk),
+                ItemForm::NodeView => node_view::append(&text, &mut chunk)?,
                 ItemForm::Row(rows) => rows.append(&text, &mut chunk)?,
             }
             if chunk.len() >= CHUNK {

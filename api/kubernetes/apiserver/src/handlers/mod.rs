@@ -16,6 +16,7 @@ mod get;
 mod guaranteed_update;
 mod list;
 mod metadata_repair;
+pub(crate) mod node_view;
 mod past_read;
 mod patch;
 mod prepare_update;

@@ -7,6 +7,7 @@ use kelson_wire::kube::OMIT_MANAGED_FIELDS;
 use serde_json::{Value, json};
 
 use super::encode::{Rows, append_metadata};
+use super::node_view;
 use crate::cache::{Entry, Event, EventKind};
 use crate::protobuf;
 use crate::registry::{ObjectType, Served};
@@ -63,13 +64,13 @@ impl EventEncoder {
 
     /// Whether the bytes of a change depend on nothing but [`EventEncoder::view`].
     pub fn can_share(&self) -> bool {
-        self.form == Form::Object && self.served.is_stored()
+        matches!(self.form, Form::Object | Form::NodeView) && self.served.is_stored()
     }
 
     /// A name that is equal for encoders with equal results, as long as they exist.
     pub fn view(&self) -> String {
-        let EventEncoder { served, namespace, selector, encoding, omits_managed_fields, .. } = self;
-        format!("{:p} {namespace:?} {selector:?} {encoding:?} {omits_managed_fields}", Arc::as_ptr(served))
+        let EventEncoder { served, namespace, selector, form, encoding, omits_managed_fields, .. } = self;
+        format!("{:p} {namespace:?} {selector:?} {form:?} {encoding:?} {omits_managed_fields}", Arc::as_ptr(served))
     }
 
     /// Whether events have the objects as they are cached.
@@ -157,6 +158,7 @@ impl EventEncoder {
         }
         match (self.form, &self.rows) {
             (Form::Metadata(version) | Form::MetadataList(version), _) => append_metadata(&text, version, to),
+            (Form::NodeView, _) => node_view::append(&text, to)?,
             (_, Some(rows)) => {
                 let metadata = format!("{{\"resourceVersion\":\"{}\"}}", entry.revision);
                 to.extend_from_slice(&rows.head(&metadata, !std::mem::replace(&mut self.columns_sent, true)));
@@ -200,7 +202,7 @@ impl EventEncoder {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let object = match self.form {
-            Form::Object => {
+            Form::Object | Form::NodeView => {
                 json!({"kind": self.served.resource.kind, "apiVersion": self.served.resource.api_version(), "metadata": metadata})
             }
             Form::Metadata(version) | Form::MetadataList(version) => {

@@ -19,6 +19,8 @@ pub enum Form {
     Metadata(&'static str),
     /// `PartialObjectMetadataList`, of one of these versions.
     MetadataList(&'static str),
+    /// The fields that the agents of nodes may see. The server chooses this form, whatever the client accepts.
+    NodeView,
 }
 
 /// What the response is to look like.

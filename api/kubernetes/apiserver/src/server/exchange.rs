@@ -26,7 +26,7 @@ use crate::handlers::dispatch;
 use crate::interceptor::{self, InterceptedRequest};
 use crate::registry::{Catalog, ObjectType, Subresource};
 use crate::request::info::{RequestInfo, Span};
-use crate::request::negotiation::{Encoding, Offer};
+use crate::request::negotiation::{Encoding, Form, Offer};
 use crate::request::notes::Notes;
 use crate::request::path::DecodedPath;
 use crate::request::route::{Route, Target};
@@ -197,14 +197,17 @@ impl Exchange<'_> {
         let is_reply =
             matches!(target.subresource, Some(Subresource::Binding | Subresource::Eviction | Subresource::Token));
         let table = !is_reply && target.served.resource.allows("get");
-        let accept = match negotiation::accept(&parts.headers, Offer { protobuf: has_protobuf, table, metadata: true })
-        {
+        let offer = Offer { protobuf: has_protobuf, table, metadata: true };
+        let mut accept = match negotiation::accept(&parts.headers, offer) {
             // What another server sends has a media type of its own.
             Err(_) if target.subresource.is_some_and(|sub| sub.is_stream() && sub != Subresource::Log) => {
                 negotiation::accept(&HeaderMap::new(), Offer::PLAIN)?
             }
             accept => accept?,
         };
+        if crate::handlers::node_view::applies(&gateway.cluster, user, &target) {
+            accept.form = Form::NodeView;
+        }
         let sends_object =
             matches!(info.verb, "create" | "update") && !target.subresource.is_some_and(Subresource::is_stream);
         if sends_object

@@ -1,4 +1,6 @@
 //! What the enforcement of policies reads of NetworkPolicies, Pods and Namespaces.
+//!
+//! The API server hides other fields of pods, namespaces and volumes from nodes. Add a new one to its `node_view` too.
 
 use std::net::IpAddr;
 

@@ -18,5 +18,5 @@ pub(crate) use new_tokens::{MAX_DERIVED_SECONDS, bind_token};
 pub use record::Enrollment;
 pub(crate) use record::{NAMESPACE, UID_PREFIX};
 pub(crate) use source::{
-    JOINING_GROUP, PROXY_ACCOUNT, Reader, SHARED_TOKENS, SOURCE_EXTRA, Source, is_enabled, is_proxy_account,
+    JOINING_GROUP, PROXY_ACCOUNT, PROXY_USER, Reader, SHARED_TOKENS, SOURCE_EXTRA, Source, is_enabled, is_proxy_account,
 };

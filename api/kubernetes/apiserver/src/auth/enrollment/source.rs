@@ -19,7 +19,7 @@ use crate::status::{ApiResult, StatusError};
 pub(crate) const JOINING_GROUP: &str = "system:bootstrappers:kelson:nodes";
 /// ServiceAccount of kube-proxy and of the agents of nodes, and its user.
 pub(crate) const PROXY_ACCOUNT: &str = "kube-proxy";
-pub(super) const PROXY_USER: &str = "system:serviceaccount:kube-system:kube-proxy";
+pub(crate) const PROXY_USER: &str = "system:serviceaccount:kube-system:kube-proxy";
 /// Annotation of that account: its tokens without a source have ended.
 pub(crate) const SHARED_TOKENS: &str = "kelson.dev/shared-tokens-ended";
 /// Key of an extra fact of kube-proxy's user: the source of its token, in JSON.

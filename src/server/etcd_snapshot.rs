@@ -42,16 +42,16 @@ pub struct ImportFlags {
     /// Check the snapshot and print the settings, but write nothing.
     #[arg(long)]
     dry_run: bool,
-    /// The cluster's Kubernetes version [default: that of kubeadm's configuration in the snapshot].
+    /// The cluster's Kubernetes version [default: that of kubeadm's configuration in the snapshot, or of an export].
     #[arg(long, value_name = "VERSION")]
     kubernetes_version: Option<KubernetesVersion>,
-    /// Addresses of pods [default: those of kubeadm's configuration, or of a new cluster].
+    /// Addresses of pods [default: those of kubeadm's configuration, of an export, or of a new cluster].
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
     cluster_cidr: Vec<IpNet>,
     /// Addresses of Services [default: those in the snapshot].
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = range)]
     service_cidr: Vec<IpNet>,
-    /// DNS domain of Services [default: that of kubeadm's configuration, or cluster.local].
+    /// DNS domain of Services [default: that of kubeadm's configuration, of an export or of CoreDNS, or cluster.local].
     #[arg(long, value_name = "DOMAIN")]
     cluster_domain: Option<ClusterDomain>,
     /// Part to switch off, beside those for which the cluster has its own.

@@ -159,3 +159,54 @@ fn an_export_has_all_that_secrets_tokens_and_kubeconfigs_need() {
     expect_code(&first.runtime, &admin, "/api/v1/namespaces", 200);
     expect_code(&first.runtime, &Kubeconfig { token: token.trim().into(), ..admin.anonymous() }, "/api", 200);
 }
+
+#[test]
+fn an_import_refuses_the_service_account_key_of_another_cluster_and_reads_exported_settings() {
+    let mut first =
+        Fixture::start(Machine::new("first"), &["--cluster-domain=corp.test", "--cluster-cidr=10.8.0.0/16"]);
+    first.create(&Gvr::SERVICE_ACCOUNTS, json!({"metadata": {"name": "robot"}}));
+    let metadata = json!({"name": "robot", "annotations": {"kubernetes.io/service-account.name": "robot"}});
+    first.create(&Gvr::SECRETS, json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"}));
+    first.until("a token", |first| {
+        first.get("/api/v1/namespaces/default/secrets/robot").pointer("/data/token").cloned().ok_or("none yet")
+    });
+    let folder = first.server.data().with_file_name("exported");
+    first.succeed(&["export-snapshot", text(&folder)]);
+
+    let second = Machine::new("second");
+    second.configure("");
+    let [snapshot, pki, encryption] = ["snapshot.db", "pki", "encryption.yaml"].map(|name| folder.join(name));
+    let import = [text(&snapshot), "--pki-dir", text(&pki), "--encryption-provider-config", text(&encryption)];
+    let with_version = [&import[..], &["--kubernetes-version=1.37"]].concat();
+    let right = fs::read(pki.join("sa.key")).unwrap();
+    fs::write(pki.join("sa.key"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    refused(&second, &with_version, "does not match sa.pub");
+    fs::remove_file(pki.join("sa.pub")).unwrap();
+    refused(&second, &with_version, "did not sign");
+
+    fs::write(pki.join("sa.key"), right).unwrap();
+    let report = second.admin(&[&["import-snapshot"], &import[..]].concat()).expect("an import");
+    assert!(report.contains("corp.test") && report.contains("10.8.0.0/16"), "{report}");
+}
+
+#[test]
+fn an_imported_cluster_keeps_its_own_dns_and_domain() {
+    let mut machine = Machine::new("first");
+    let corefile = json!({"data": {"Corefile": ".:53 {\n  kubernetes own.test in-addr.arpa {\n  }\n}"}});
+    let further = [
+        kubeadm_config("{kubernetesVersion: v1.34.3, networking: {serviceSubnet: 172.20.0.0/20}}"),
+        object("configmaps/kube-system/coredns", "ConfigMap", "kube-system", corefile),
+        object("services/specs/kube-system/kube-dns", "Service", "kube-system", json!({"spec": {"clusterIP": "None"}})),
+    ];
+    machine.admin(&["import-snapshot", &write_snapshot(&machine, &further)]).expect("an import");
+    for (flag, disabled) in [
+        ("--disable=ingress", json!(["dns", "ingress"])),
+        ("--disable=dns,ingress", json!(["dns", "ingress"])),
+        ("--disable=ingress", json!(["ingress"])),
+    ] {
+        machine.start(&[flag]);
+        machine.program = None;
+        assert_eq!(machine.keys()["settings"]["disabled"], disabled);
+    }
+    assert_eq!(machine.keys()["settings"]["clusterDomain"], "own.test");
+}

@@ -366,8 +366,9 @@ async fn change_disabled(launch: Launch<'_>, records: &Records, record: &mut Mem
 
     let change = async || {
         let stored = records.keys().await?;
-        if stored.keys.settings.disabled != options.disabled {
-            records.replace_keys(stored.revision, &stored.keys.with_disabled(&options.disabled)).await?;
+        let changed = stored.keys.with_disabled(&options.disabled);
+        if changed.settings != stored.keys.settings || changed.disabled_by_import != stored.keys.disabled_by_import {
+            records.replace_keys(stored.revision, &changed).await?;
         }
         records.refresh().await
     };

@@ -1,9 +1,12 @@
 //! What the objects of a cluster say about its settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kelson_common::cidr::{self, IpNet};
+use kelson_node::discovery::token_key;
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
 use serde_json::Value;
@@ -18,6 +21,10 @@ pub struct ClusterFacts {
     pub kubeadm: Option<String>,
     /// The CAs whose clients the API server has accepted, PEM.
     pub client_cas: Option<String>,
+    /// The IDs of the keys that signed the tokens in Secrets, each with one such Secret as `NAMESPACE/NAME`.
+    pub token_signers: BTreeMap<String, String>,
+    /// The cluster domain that CoreDNS serves.
+    pub dns_domain: Option<String>,
     /// Those of the default ServiceCIDR, which exists from Kubernetes 1.33.
     pub service_ranges: Vec<IpNet>,
     /// Of the Service `kubernetes`.
@@ -48,6 +55,22 @@ fn is_network_plugin(daemon_set: &Value) -> bool {
     volumes.iter().filter_map(|volume| text(volume, "/hostPath/path")).any(|path| path.contains("/cni/net.d"))
 }
 
+/// The ID of the key that signed the token in a service account's Secret. Very old tokens have none.
+fn token_signer(secret: &Value) -> Option<String> {
+    text(secret, "/type").filter(|name| *name == "kubernetes.io/service-account-token")?;
+    let token = STANDARD.decode(text(secret, "/data/token")?).ok()?;
+    token_key(&String::from_utf8_lossy(&token)).filter(|id| !id.is_empty())
+}
+
+/// The first forward zone of the `kubernetes` plugin in a Corefile.
+fn served_domain(corefile: &str) -> Option<String> {
+    let zones = corefile.lines().find_map(|line| line.trim_start().strip_prefix("kubernetes "))?;
+    let mut names = zones.split_whitespace().map(|zone| zone.trim_end_matches('.'));
+    names
+        .find(|name| name.starts_with(char::is_alphabetic) && name.rsplit('.').next() != Some("arpa"))
+        .map(String::from)
+}
+
 impl ClusterFacts {
     /// `resource` is a name such as `daemonsets.apps`.
     pub fn add(&mut self, resource: &str, object: &Value) {
@@ -58,6 +81,12 @@ impl ClusterFacts {
             }
             ("configmaps", KUBE_SYSTEM, "extension-apiserver-authentication") => {
                 self.client_cas = text(object, "/data/client-ca-file").map(String::from);
+            }
+            ("configmaps", KUBE_SYSTEM, "coredns") => {
+                self.dns_domain = text(object, "/data/Corefile").and_then(served_domain);
+            }
+            ("secrets", namespace, name) => {
+                self.token_signers.extend(token_signer(object).map(|id| (id, format!("{namespace}/{name}"))));
             }
             ("servicecidrs.networking.k8s.io", _, "kubernetes") => self.service_ranges = ranges(object, "/spec/cidrs"),
             ("services", "default", "kubernetes") => {

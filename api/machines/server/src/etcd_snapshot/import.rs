@@ -25,7 +25,7 @@ use super::survey::{Survey, is_discarded};
 use super::{pki, settings};
 use crate::backup::choice::Fetched;
 use crate::data_dir::{DataDir, MemberRecord};
-use crate::keys::{ClusterKeys, check_clock};
+use crate::keys::{ClusterKeys, check_clock, key_id};
 use crate::{records, restore};
 
 /// What an import has found and decided.
@@ -103,7 +103,7 @@ async fn install(dir: &DataDir, plan: ImportPlan) -> Result<()> {
 
 impl ImportPlan {
     /// Blocks.
-    fn new(options: ImportOptions) -> Result<(ImportPlan, ImportReport)> {
+    fn new(mut options: ImportOptions) -> Result<(ImportPlan, ImportReport)> {
         let load = |path: &Path| ValueEncryption::new(std::fs::read_to_string(path)?);
         let encryption = options.encryption_config.as_deref().map(load).transpose();
         let encryption = encryption.context("--encryption-provider-config")?;
@@ -112,6 +112,7 @@ impl ImportPlan {
 
         let survey = Survey::of(&snapshot, encryption.as_ref(), &options)?;
         let kubeadm = KubeadmConfig::parse(survey.facts.kubeadm.as_deref())?;
+        settings::add_exported(&mut options)?;
         let version = settings::version(&options, &kubeadm)?;
         let keys = cluster_keys(&options, &survey.facts, &kubeadm)?;
         Handle::current().block_on(survey.check_served(version, &options.api_flags))?;
@@ -154,7 +155,9 @@ impl ImportPlan {
 
 fn cluster_keys(options: &ImportOptions, facts: &ClusterFacts, kubeadm: &KubeadmConfig) -> Result<ClusterKeys> {
     let generated = ClusterKeys::generate(settings::of_cluster(options, facts, kubeadm)?, SystemTime::now())?;
-    let mut keys = generated.with_cluster_domain(settings::domain(options, kubeadm)?.as_str());
+    let mut keys = generated.with_cluster_domain(settings::domain(options, facts, kubeadm)?.as_str());
+    let added = keys.settings.disabled.iter().filter(|part| !options.disabled.contains(part));
+    keys.disabled_by_import = added.cloned().collect();
     let ca = match (&options.ca, &options.pki_dir) {
         (None, Some(folder)) => pki::read_ca(folder, facts)?,
         (named, _) => named.clone(),
@@ -166,7 +169,7 @@ fn cluster_keys(options: &ImportOptions, facts: &ClusterFacts, kubeadm: &Kubeadm
     // As after a revocation, the leader then gives the Secrets of service accounts new tokens.
     let Some(folder) = &options.pki_dir else { return keys.retire_account_keys() };
     settings::check_token_flags(options, kubeadm, &keys.settings)?;
-    pki::add_account_keys(keys, folder)
+    pki::add_account_keys(keys, folder, facts)
 }
 
 fn warnings(options: &ImportOptions, facts: &ClusterFacts, keys: &ClusterKeys) -> Vec<String> {
@@ -182,6 +185,17 @@ fn warnings(options: &ImportOptions, facts: &ClusterFacts, keys: &ClusterKeys) -
              service-account-issuer=URL",
             keys.settings.api_name()
         ));
+    }
+    if let Some(signer) = key_id(&keys.service_account_key).ok().filter(|_| options.pki_dir.is_some()) {
+        if facts.token_signers.is_empty() {
+            warnings.push(format!(
+                "the snapshot has no token to check sa.key against: `kubectl get --raw /openid/v1/jwks` on the \
+                 original cluster must list the key ID {signer}"
+            ));
+        }
+        for secret in pki::invalid_tokens(keys, facts) {
+            warnings.push(format!("the token in the Secret {secret} will not work, because sa.pub lacks its key"));
+        }
     }
     if facts.nodes > 0 {
         warnings.push(format!(

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, ensure};
 use kelson_common::cidr::IpNet;
+use kelson_common::file::unless_absent;
 use kelson_kube::KubernetesVersion;
 use kelson_node::addresses;
 use kelson_node::dns::{ClusterDomain, DEFAULT_DOMAIN};
@@ -15,6 +16,30 @@ use super::kubeadm::KubeadmConfig;
 use super::options::ImportOptions;
 use crate::keys::ClusterSettings;
 use crate::ranges::{ClusterRanges, list};
+
+/// Takes the settings that no flag names from the `settings.env` beside an exported snapshot.
+pub fn add_exported(options: &mut ImportOptions) -> Result<()> {
+    if !options.snapshot.ends_with("snapshot.db") {
+        return Ok(());
+    }
+    let path = options.snapshot.with_file_name("settings.env");
+    let unreadable = || format!("cannot read {}", path.display());
+    let text = unless_absent(std::fs::read_to_string(&path)).with_context(unreadable)?.unwrap_or_default();
+    for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
+        match name {
+            "KUBERNETES_VERSION" if options.version.is_none() => {
+                options.version = Some(value.parse::<KubernetesVersion>().with_context(unreadable)?);
+            }
+            "CLUSTER_DOMAIN" if options.cluster_domain.is_none() => {
+                options.cluster_domain = Some(value.parse::<ClusterDomain>().with_context(unreadable)?);
+            }
+            "CLUSTER_CIDR" if options.pod_ranges.is_empty() => options.pod_ranges = addresses::ranges(value),
+            "SERVICE_CIDR" if options.service_ranges.is_empty() => options.service_ranges = addresses::ranges(value),
+            _ => {}
+        }
+    }
+    Ok(())
+}
 
 pub fn version(options: &ImportOptions, kubeadm: &KubeadmConfig) -> Result<KubernetesVersion> {
     let release = kubeadm.release();
@@ -34,9 +59,13 @@ pub fn version(options: &ImportOptions, kubeadm: &KubeadmConfig) -> Result<Kuber
     Ok(named)
 }
 
-pub fn domain(options: &ImportOptions, kubeadm: &KubeadmConfig) -> Result<ClusterDomain> {
+pub fn domain(options: &ImportOptions, facts: &ClusterFacts, kubeadm: &KubeadmConfig) -> Result<ClusterDomain> {
+    let served = || {
+        let domain = facts.dns_domain.as_deref().unwrap_or(DEFAULT_DOMAIN);
+        domain.parse::<ClusterDomain>().context("cannot use the domain of CoreDNS (add --cluster-domain)")
+    };
     let recorded = match kubeadm.networking.dns_domain.as_str() {
-        "" => return options.cluster_domain.clone().map_or_else(|| DEFAULT_DOMAIN.parse(), Ok),
+        "" => return options.cluster_domain.clone().map_or_else(served, Ok),
         recorded => recorded.parse::<ClusterDomain>().context("kubeadm's dnsDomain")?,
     };
     ensure!(

@@ -123,6 +123,9 @@ pub struct ClusterKeys {
     /// Whether the rotation of the token goes on without new backups.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skips_backups: bool,
+    /// The parts that an import disabled because the cluster has its own, until `--disable` names them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disabled_by_import: Vec<String>,
     /// Fields of newer releases, which survive a write of this one.
     #[serde(flatten)]
     unknown: Map<String, Value>,
@@ -209,6 +212,7 @@ impl ClusterKeys {
             token_secrets: vec![random_hex::<32>()?],
             rotation: None,
             skips_backups: false,
+            disabled_by_import: Vec::new(),
             unknown: Map::new(),
         })
     }

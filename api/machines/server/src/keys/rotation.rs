@@ -97,7 +97,10 @@ impl ClusterKeys {
     /// The next keys, with these parts switched off.
     pub fn with_disabled(&self, disabled: &[String]) -> ClusterKeys {
         let mut next = self.successor();
-        next.settings.disabled = disabled.to_vec();
+        // Omitting a part that no flag has named must not overwrite the cluster's own.
+        next.disabled_by_import.retain(|part| !disabled.contains(part));
+        next.settings.disabled = [disabled, &next.disabled_by_import[..]].concat();
+        next.settings.disabled.sort();
         next
     }
 

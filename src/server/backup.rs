@@ -62,7 +62,7 @@ pub struct SourceFlags {
     source: Option<String>,
     #[command(flatten)]
     location: BackupLocation,
-    /// What `kelson server token` printed at the time of the backup [default: the token in the data directory].
+    /// The server token at the time of the backup [default: the token in the data directory].
     #[arg(long, env = "KELSON_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<String>,
     /// File with that token. It has priority over --token.
@@ -80,7 +80,7 @@ impl SourceFlags {
         let mut choice = BackupChoice::default();
         choice.source = source_at(self.source.as_deref(), self.location.or_last(dir));
         choice.history = self.history.clone();
-        choice.token = token.map(|token| token.parse()).transpose()?;
+        choice.token = token.as_deref().map(kelson_server::parse_server_token).transpose()?;
         Ok(choice)
     }
 

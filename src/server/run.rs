@@ -31,7 +31,8 @@ pub struct ServerFlags {
     /// URL of a server whose cluster this one joins. It is ignored once this server is a member.
     #[arg(long, value_name = "URL")]
     join: Option<String>,
-    /// The output of `kelson server token`, for --join.
+    /// The output of `kelson server token`, for --join. You can also choose a random token of at least 16 characters,
+    /// and pass it to all servers including the first.
     #[arg(long, env = "KELSON_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: Option<String>,
     /// File with that token.
@@ -110,13 +111,12 @@ pub fn range(text: &str) -> Result<IpNet, &'static str> {
 impl ServerFlags {
     fn join_target(&self) -> Result<Option<JoinTarget>> {
         match (&self.join, read_token(self.token.as_deref(), self.token_file.as_deref())?) {
-            (None, None) => Ok(None),
+            (None, _) => Ok(None),
             (Some(url), Some(token)) if url.starts_with("https://") => {
-                Ok(Some(JoinTarget { url: url.clone(), token: token.parse()? }))
+                Ok(Some(JoinTarget { url: url.clone(), token: kelson_server::parse_server_token(&token)? }))
             }
             (Some(_), Some(_)) => bail!("--join needs a URL such as https://192.0.2.1:6443"),
             (Some(_), None) => bail!("--join needs --token: `kelson server token` prints it on a server"),
-            (None, Some(_)) => bail!("--token needs --join; the first server makes the token itself"),
         }
     }
 
@@ -175,7 +175,7 @@ impl ServerFlags {
             worker.context("this machine cannot be a node (--no-node runs the server without one)")
         });
         // A member needs no token, and its file may be gone.
-        let join = if data_dir.store().exists() { self.join_target().unwrap_or(None) } else { self.join_target()? };
+        let join = if data_dir.is_member() { self.join_target().unwrap_or(None) } else { self.join_target()? };
         let mut options = ServerOptions {
             backups: self.backups.settings(&data_dir)?,
             data_dir,
@@ -223,6 +223,14 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
     let mut founding = FoundingOptions::default();
     founding.cluster_domain = flags.cluster_domain.take();
     founding.token_algorithm = flags.service_account_algorithm;
+    if flags.join.is_none() {
+        let token = read_token(flags.token.as_deref(), flags.token_file.as_deref());
+        let chosen = token.and_then(|token| token.map_or(Ok(()), |token| founding.set_preshared_token(&token)));
+        // A member may still have the token with which it joined.
+        if !dir.is_member() {
+            chosen?;
+        }
+    }
     let scheduler = standalone::scheduler_config(&flags.kube_scheduler_arg).context("--kube-scheduler-arg")?;
     let Some(options) = stop.run_until_cancelled(flags.options(dir.clone(), scheduler.config)).await else {
         return Ok(());

@@ -13,6 +13,7 @@ mod monitoring;
 mod node_view;
 mod nodes;
 mod preflight;
+mod preshared_token;
 mod remedies;
 mod restarts;
 mod token_rotation;

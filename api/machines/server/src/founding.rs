@@ -3,7 +3,8 @@
 use anyhow::{Result, ensure};
 use kelson_node::dns::ClusterDomain;
 
-use crate::keys::{ClusterKeys, TokenAlgorithm};
+use crate::keys::{ClusterKeys, SERVER_CREDENTIAL, TokenAlgorithm};
+use crate::preshared_token::{PresharedSecret, parse_server_token};
 
 /// What flags name. `None` stands for the cluster's setting, or the default.
 #[derive(Clone, Debug, Default)]
@@ -13,11 +14,26 @@ pub struct FoundingOptions {
     pub cluster_domain: Option<ClusterDomain>,
     /// The algorithm of the first service account key. A rotation can change it.
     pub token_algorithm: Option<TokenAlgorithm>,
+    secret: Option<PresharedSecret>,
 }
 
 impl FoundingOptions {
+    /// Sets the server token of a new cluster.
+    ///
+    /// # Errors
+    /// If the token is too short, or belongs to an existing cluster.
+    pub fn set_preshared_token(&mut self, text: &str) -> Result<()> {
+        let token = parse_server_token(text)?;
+        ensure!(token.ca_hash.is_empty(), "this --token needs --join, because it belongs to an existing cluster");
+        self.secret = token.credential.strip_prefix(SERVER_CREDENTIAL).map(|secret| PresharedSecret(secret.into()));
+        Ok(())
+    }
+
     /// The keys of a new cluster with these settings.
     pub(crate) async fn apply(&self, mut keys: ClusterKeys) -> Result<ClusterKeys> {
+        if let Some(secret) = &self.secret {
+            keys = keys.with_token_secret(&secret.0);
+        }
         if let Some(domain) = &self.cluster_domain {
             keys = keys.with_cluster_domain(domain.as_str());
         }
@@ -37,8 +53,14 @@ impl FoundingOptions {
         Ok(())
     }
 
-    /// Another algorithm does not prevent a start, because the flag stays in the files of servers after a rotation.
-    pub(crate) fn warn_of_other_algorithm(&self, keys: &ClusterKeys) {
+    /// Another token or algorithm does not prevent a start, because flags stay in configuration files after a rotation.
+    pub(crate) fn warn_of_differences(&self, keys: &ClusterKeys) {
+        if self.secret.as_ref().is_some_and(|secret| secret.0 != keys.token_secret()) {
+            tracing::warn!(
+                "--token is not this cluster's token, and does not open its backups: save the output of `kelson \
+                 server token`, and remove the flag"
+            );
+        }
         let own = keys.token_algorithm();
         if let Some(named) = self.token_algorithm.filter(|named| *named != own) {
             tracing::warn!(
@@ -57,7 +79,7 @@ mod tests {
     use crate::keys::ClusterSettings;
 
     fn naming(domain: &str) -> FoundingOptions {
-        FoundingOptions { cluster_domain: Some(domain.parse().unwrap()), token_algorithm: None }
+        FoundingOptions { cluster_domain: Some(domain.parse().unwrap()), ..FoundingOptions::default() }
     }
 
     #[tokio::test]

@@ -23,6 +23,7 @@ use crate::keys::{ClusterKeys, SERVER_CREDENTIAL, random_id};
 use crate::kubernetes_version::{SERVED_PATH, VersionOptions, fetch_version};
 use crate::member::{change_members, peer_url};
 use crate::options::{JoinTarget, ServerOptions};
+use crate::preshared_token::fetch_ca_hash;
 use crate::protocol::{self, JOIN_PATH, JoinRequest, JoinResponse, KUBERNETES_PATH, SECRET_HEADER, is_refused};
 use crate::records::RETRY_INTERVAL;
 use crate::{VERSION, preflight};
@@ -31,6 +32,8 @@ use crate::{VERSION, preflight};
 const PATIENCE: Duration = Duration::from_secs(60);
 /// Time in which a join is withdrawn while the store still runs.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(20);
+/// Longest delay of a start by the server in `--join`.
+const TARGET_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The secret in a token for servers.
 pub fn server_secret(token: &JoinToken) -> Result<&str> {
@@ -128,15 +131,26 @@ pub async fn leave(options: &ServerOptions, node: &Node) {
 
 /// Refuses a `--join` of another cluster on a server that is alone in its own, as after a first start without the flag.
 /// A token cannot be attributed after a rotation of the CA.
-pub fn check_target(options: &ServerOptions, keys: &ClusterKeys, members: usize) -> Result<()> {
+pub async fn check_target(options: &ServerOptions, keys: &ClusterKeys, members: usize) -> Result<()> {
     let Some(target) = options.join.as_ref().filter(|_| members == 1 && keys.ca_generation == 1) else { return Ok(()) };
+    // Only the other server can attribute a pre-shared token, and it may be gone.
+    let Ok(Ok(token)) = timeout(TARGET_CHECK_TIMEOUT, pinned_token(target)).await else { return Ok(()) };
     ensure!(
-        target.token.ca_hash == keys.server_token()?.ca_hash,
+        token.ca_hash == keys.server_token()?.ca_hash,
         "this server has a cluster of its own, and the token is of another one: omit --join to keep it, or delete \
          store/ and member.json in {} to give it up",
         options.data_dir.path().display()
     );
     Ok(())
+}
+
+/// The token of `target` with the hash of its CA, which a pre-shared token lacks.
+async fn pinned_token(target: &JoinTarget) -> Result<JoinToken> {
+    let mut token = target.token.clone();
+    if token.ca_hash.is_empty() {
+        token.ca_hash = fetch_ca_hash(&target.url, server_secret(&target.token)?).await?;
+    }
+    Ok(token)
 }
 
 /// A server of the cluster, verified by the CA that the token pins.
@@ -148,7 +162,7 @@ pub struct Sponsor<'a> {
 impl<'a> Sponsor<'a> {
     pub async fn connect(target: &'a JoinTarget) -> Result<Sponsor<'a>> {
         let secret = server_secret(&target.token)?;
-        let certificate_authority = pinned_authority(&target.url, &target.token).await?.into();
+        let certificate_authority = pinned_authority(&target.url, &pinned_token(target).await?).await?.into();
         let config = Kubeconfig { server: target.url.clone(), certificate_authority, ..Kubeconfig::default() };
         Ok(Sponsor { https: Https::new(&config).map_err(anyhow::Error::from_boxed)?, secret })
     }

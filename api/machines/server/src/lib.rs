@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `run`, `join`, `member` | the start: a new cluster, a join, or a restart; the store member |
 //! | `identity`, `relocation`, `removal` | the name and the address of the last start; a new address; the end |
+//! | `preshared_token` | a server token that is chosen before the cluster exists |
 //! | `preflight` | all that can refuse a start, before a cluster is founded, joined or changed |
 //! | `kubernetes_version`, `version_move`, `cordon` | the cluster's version, and the parts of an upgrade |
 //! | `stored_objects` | the writes of boots and maintenance, which pass no admission |
@@ -45,6 +46,7 @@ mod member;
 mod monitoring;
 mod options;
 mod preflight;
+mod preshared_token;
 mod progress;
 mod protocol;
 mod quota;
@@ -75,6 +77,7 @@ pub use keys::{CustomCa, RotationKind, TokenAlgorithm};
 pub use kubernetes_version::{ComponentFeatures, VersionOptions};
 pub use monitoring::ports::{MetricsPorts, PortFlags};
 pub use options::{ApiSettings, JoinTarget, NodeFactory, ServerOptions};
+pub use preshared_token::parse_server_token;
 pub use protocol::{ClusterStatus, RotationStatus, ServerStatus};
 pub use recovery::{adopt_restored, reset, reset_with};
 pub use repair::{Repaired, repair_certificates, repair_certificates_with};

@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use kelson_common::failpoint;
 use kelson_engine::{KeyRange, RangeRequest};
-use kelson_node::discovery::JoinToken;
 use kelson_raft::Node;
 use kelson_wire::kube::Kubeconfig;
 
@@ -16,6 +15,7 @@ use crate::credentials::{Reuse, StoredCredentials, StoredSpec};
 use crate::data_dir::{DataDir, MemberRecord};
 use crate::join::server_secret;
 use crate::keys::{ClusterKeys, CustomCa, check_clock};
+use crate::preshared_token::parse_server_token;
 use crate::{member, records, reserve};
 
 /// The defaults of the flags. The next start replaces what differs from its own.
@@ -96,7 +96,7 @@ async fn find_keys(dir: &DataDir, record: &MemberRecord) -> Result<ClusterKeys> 
 }
 
 fn unseal_with_token(dir: &DataDir, sealed: &[u8]) -> Option<ClusterKeys> {
-    let token: JoinToken = std::fs::read_to_string(dir.token()).ok()?.parse().ok()?;
+    let token = parse_server_token(&std::fs::read_to_string(dir.token()).ok()?).ok()?;
     ClusterKeys::unseal(sealed, server_secret(&token).ok()?).ok()
 }
 

@@ -131,6 +131,6 @@ pub(crate) async fn import(target: &DataDir, Fetched { name, db }: Fetched, toke
 
     failpoint::check("server-restore/open")?;
     adopt_restored(target, token).await?;
-    write(&target.token(), &format!("{}\n", token.reveal()))?;
+    write(&target.token(), &format!("{}\n", target.keys()?.server_token()?.reveal()))?;
     Ok(name)
 }

@@ -219,7 +219,7 @@ async fn run_member(
         keys.settings.check_ranges(&options.named_settings())?;
         keys.settings.check_advertised(options.advertise)?;
         launch.version.founding.check(&keys)?;
-        launch.version.founding.warn_of_other_algorithm(&keys);
+        launch.version.founding.warn_of_differences(&keys);
     }
     let (renewed, credentials) = watch::channel(Arc::new(Credentials::for_start(keys.clone(), options)?));
     let mut tasks = TaskGroups::default();
@@ -274,7 +274,8 @@ fn start_serving<'a>(
     Box::pin(async move {
         take_part(node, options, record).await?;
         load_keys(records).await;
-        join::check_target(options, &records.known.borrow(), node.members().len())?;
+        let keys = records.known.borrow().clone();
+        join::check_target(options, &keys, node.members().len()).await?;
         change_disabled(launch, records, record).await?;
         start_until_stopped(&mut tasks.keys, "reserve", reserve::replenish(options.data_dir.clone()));
         start_until_stopped(&mut tasks.keys, "keys", records.clone().follow());

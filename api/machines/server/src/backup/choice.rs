@@ -14,6 +14,7 @@ use kelson_wire::kube::timestamp;
 use super::history::cluster_of;
 use crate::data_dir::{DataDir, PREVIOUS_TOKEN};
 use crate::join::server_secret;
+use crate::preshared_token::{is_preshared, parse_server_token};
 
 /// Seconds by which a history must outlast another one of its cluster to count as its successor, and not as a trial.
 const SUCCESSION: i64 = 24 * 3600;
@@ -89,7 +90,7 @@ impl BackupChoice {
                 let (name, snapshot) = source.fetch(secret, scratch).await?;
                 let is_named = self.source.contains(&name);
                 if let Some(found) = BackupName::parse(&name).filter(|_| !is_named) {
-                    self.check_only_history(dir, &found).await?;
+                    self.check_only_history(dir, &found, secret).await?;
                 }
                 (name, snapshot)
             }
@@ -110,7 +111,7 @@ impl BackupChoice {
     }
 
     /// Fails if the administrator may mean another history than that of `found`.
-    async fn check_only_history(&self, dir: &DataDir, found: &BackupName) -> Result<()> {
+    async fn check_only_history(&self, dir: &DataDir, found: &BackupName, secret: &str) -> Result<()> {
         let names = self.names().await?;
         let begin = names.iter().find(|name| name.cluster == found.cluster).unwrap_or(found).time;
         let is_own = dir.backup_record().history == found.cluster;
@@ -121,7 +122,8 @@ impl BackupChoice {
             }
             // A server that starts without its disk founds a cluster, and writes that token to the data directory.
             let may_be_predecessor = last.server == found.server || last.time <= begin;
-            self.token.is_none() && may_be_predecessor
+            // With a pre-shared token, that cluster even has the same one.
+            (self.token.is_none() || is_preshared(secret)) && may_be_predecessor
         };
 
         let by_history: BTreeMap<&str, &BackupName> = names.iter().map(|name| (&*name.cluster, name)).collect();
@@ -132,7 +134,7 @@ impl BackupChoice {
 }
 
 fn read_token(file: &Path) -> Result<JoinToken> {
-    std::fs::read_to_string(file).ok().context("a backup needs its server token: set --token")?.parse()
+    parse_server_token(&std::fs::read_to_string(file).ok().context("a backup needs its server token: set --token")?)
 }
 
 /// If the location has a backup from the future, the revisions decide between it and the last other one.

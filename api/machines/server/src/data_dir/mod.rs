@@ -229,6 +229,11 @@ impl DataDir {
         Ok(())
     }
 
+    /// Whether a server has founded or joined a cluster here.
+    pub fn is_member(&self) -> bool {
+        self.0.join(MEMBER).exists()
+    }
+
     pub(crate) fn member(&self) -> Result<Option<MemberRecord>> {
         let path = self.0.join(MEMBER);
         let read = || match fs::read(&path) {

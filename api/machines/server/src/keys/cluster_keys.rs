@@ -223,6 +223,11 @@ impl ClusterKeys {
         self.in_newest_format()
     }
 
+    /// The keys of a new cluster with the secret of a pre-shared token.
+    pub fn with_token_secret(self, secret: &str) -> ClusterKeys {
+        ClusterKeys { token_secrets: vec![secret.into()], ..self }
+    }
+
     /// The keys of a new cluster with this DNS domain.
     pub fn with_cluster_domain(mut self, domain: &str) -> ClusterKeys {
         if domain == DEFAULT_DOMAIN {

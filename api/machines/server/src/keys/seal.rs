@@ -1,7 +1,7 @@
 //! The keys as the store has them: encrypted with AES-256-GCM under the secret of the server token.
 //!
 //! The value is [`PREFIX`], a nonce of 12 bytes, and the encrypted JSON form with its tag. The secret has 256 random
-//! bits, so a single HMAC derives the key.
+//! bits or is already stretched, so a single HMAC derives the key.
 
 use anyhow::{Context, Result, anyhow};
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};

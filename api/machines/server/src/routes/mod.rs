@@ -31,6 +31,7 @@ use crate::credentials::MASTERS;
 use crate::key_management::protocol::{KEY_USES_PATH, KEYS_PATH};
 use crate::key_management::status::own_uses;
 use crate::keys::RotationKind;
+use crate::preshared_token::SignedCaHash;
 use crate::protocol::{
     BACKUPS_PATH, HEALTH_PATH, JOIN_PATH, KEY_FAILURES_PATH, KUBERNETES_PATH, LOG_PATH, METRICS_PATH, MOVE_CHECK_PATH,
     PREFIX, ROTATION_PATH, SECRET_HEADER, SERVERS_PATH, TIMEOUT,
@@ -91,6 +92,11 @@ impl Routes {
             (Method::GET, JOIN_PATH, None) => {
                 self.require_secret(&request)?;
                 json(&members::join_response(context, &context.keys())?)
+            }
+            (Method::GET, JOIN_PATH, Some("ca")) => {
+                let keys = context.keys();
+                let hash = keys.server_token()?.ca_hash;
+                json(&SignedCaHash::for_request(request.headers(), keys.token_secret(), hash).ok_or_else(wrong_token)?)
             }
             (Method::POST, JOIN_PATH, None) => {
                 self.require_secret(&request)?;
@@ -189,7 +195,7 @@ impl Routes {
         if bool::from(sent.ct_eq(self.context.keys().token_secret().as_bytes())) {
             return Ok(());
         }
-        Err(Refusal::new(StatusCode::UNAUTHORIZED, "the token is wrong: `kelson server token` prints it on a server"))
+        Err(wrong_token())
     }
 
     /// For the users that may read the API server's own metrics.
@@ -203,6 +209,10 @@ impl Routes {
         text.push_str(&without_families_of(&text, &self.context.metrics.store.metrics()));
         Ok(response("text/plain; version=0.0.4", text))
     }
+}
+
+fn wrong_token() -> Refusal {
+    Refusal::new(StatusCode::UNAUTHORIZED, "the token is wrong: `kelson server token` prints it on a server")
 }
 
 /// The lines of `second` without the metric families that `first` has. Some counters belong to the process.

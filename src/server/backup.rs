@@ -57,7 +57,8 @@ impl BackupFlags {
 
 #[derive(Args)]
 pub struct SourceFlags {
-    /// A backup's file or name, or a location whose newest backup is taken [default: --backup-location].
+    /// A backup's file or name, a salvaged snapshot, or a location whose newest backup is taken [default:
+    /// --backup-location].
     #[arg(value_name = "BACKUP")]
     source: Option<String>,
     #[command(flatten)]

@@ -141,3 +141,19 @@ fn a_reverted_history_is_not_taken_for_the_servers_own() {
     let refusal = machine.admin(&REPLACE).expect_err("two histories");
     assert!(refusal.contains("--history"), "{refusal}");
 }
+
+#[test]
+fn a_salvaged_snapshot_is_restored_unless_it_is_truncated() {
+    let mut machine = Machine::new("salvaged");
+    found(&mut machine);
+    stop(&mut machine);
+    let [file, truncated] = ["salvaged.db", "truncated.db"].map(|name| machine.data().with_file_name(name));
+    let salvage = format!("kelson snapshot salvage {} --data-dir {}/store", text(&file), text(&machine.data()));
+    shell(&machine, &salvage).expect("a snapshot");
+    let content = fs::read(&file).expect("a file");
+    fs::write(&truncated, &content[..content.len() - 4096]).expect("a file");
+
+    machine.admin(&["restore", text(&truncated), "--replace"]).expect_err("a wrong checksum");
+    machine.admin(&["restore", text(&file), "--replace"]).expect("a restore");
+    assert!(serves_later_data(&mut machine));
+}

@@ -27,7 +27,10 @@ pub async fn adopt_restored(dir: &DataDir, token: &JoinToken) -> Result<()> {
         ensure!(node.members().len() == 1, "the restored store must have one member");
         node.joined().await?;
         let sealed = member::local_store(&node).get(records::KEYS).await?.object;
-        let sealed = sealed.context("the snapshot is not of a cluster of `kelson server`")?;
+        let sealed = sealed.context(
+            "the snapshot is not of a cluster of `kelson server`, or has lost its keys: restore a backup, or for a \
+             snapshot of etcd use `kelson server import-snapshot`",
+        )?;
         let keys = ClusterKeys::unseal(&sealed.value, secret);
         keys.context("use the token that `kelson server token` printed at the time of the backup")
     };

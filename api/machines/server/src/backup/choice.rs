@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use kelson_backup::{BackupError, BackupName, BackupSource, Repository};
 use kelson_bolt::{Db, schema};
 use kelson_node::discovery::JoinToken;
+use kelson_snapshot::file::{self, Sum};
 use kelson_wire::kube::timestamp;
 
 use super::history::cluster_of;
@@ -79,6 +81,11 @@ impl BackupChoice {
 
     async fn fetch_with(&self, dir: &DataDir, token: &JoinToken, scratch: &Path) -> Result<Fetched> {
         let secret = server_secret(token)?;
+        if is_plain_snapshot(Path::new(&self.source)) {
+            ensure!(self.history.is_none(), "{} is a snapshot, which has no history: omit --history", self.source);
+            let name = self.source.clone();
+            return tokio::task::spawn_blocking(move || open_plain_snapshot(name)).await?;
+        }
         let source = BackupSource::new(&self.source)?;
         let newest = match &self.history {
             Some(history) => {
@@ -131,6 +138,22 @@ impl BackupChoice {
         latest.sort();
         if latest.len() > 1 { Err(SeveralHistories { latest }.into()) } else { Ok(()) }
     }
+}
+
+/// Whether a file is an unencrypted snapshot, as `kelson snapshot salvage` writes it.
+fn is_plain_snapshot(path: &Path) -> bool {
+    /// bbolt's magic number, which follows the header of the first page.
+    const MAGIC: u32 = 0xED0C_DAED;
+    const MAGIC_OFFSET: u64 = 16;
+    let mut found = [0; 4];
+    path.is_file()
+        && File::open(path).and_then(|file| file.read_exact_at(&mut found, MAGIC_OFFSET)).is_ok()
+        && u32::from_le_bytes(found) == MAGIC
+}
+
+fn open_plain_snapshot(name: String) -> Result<Fetched> {
+    let db = file::open(Path::new(&name), Sum::Needed).context("cannot use the snapshot (copy or salvage it again)")?;
+    Ok(Fetched { name, db })
 }
 
 fn read_token(file: &Path) -> Result<JoinToken> {

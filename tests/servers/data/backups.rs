@@ -52,3 +52,36 @@ fn a_second_writer_stops_the_retention() {
     assert!(files.iter().all(|file| file.exists()));
     expect_failing(&machine, "backup-retention", "a copy of this server");
 }
+
+#[test]
+fn backups_are_saved_locally_while_s3_is_down() {
+    let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| (name, Path::new("test")));
+    let mut machine = Machine::new("offline").with_environment(keys);
+    // Nothing listens on this port of the test's own address.
+    let location = format!("--backup-location=s3://bucket?region=test&endpoint=http://{}:19000", machine.address);
+    machine.start(&[IDLE[0], &location]);
+    let message = expect_failing(&machine, "backups", "S3 at");
+    let local = machine.data().join("backups");
+    assert!(message.contains(text(&local)), "{message}");
+    machine.admin(&["verify-backup", text(&local)]).expect("a usable backup");
+}
+
+#[test]
+fn a_restore_does_not_pass_over_a_newer_local_backup() {
+    let mut machine = Machine::new("interrupted");
+    let [location, away] = ["remote", "away"].map(|name| machine.data().with_file_name(name));
+    machine.start(&[IDLE[0], IDLE[1], "--backup-retention=1", "--backup-location", text(&location)]);
+    add_note(&machine, "saved");
+    back_up(&machine);
+    fs::rename(&location, &away).and_then(|()| fs::write(&location, "")).expect("a broken location");
+    machine.admin(&["backup"]).expect_err("the location fails");
+    add_note(&machine, "later");
+    machine.admin(&["backup"]).expect_err("the location fails");
+    stop(&mut machine);
+    assert_eq!(fs::read_dir(machine.data().join("backups")).expect("local backups").count(), 1);
+
+    fs::remove_file(&location).and_then(|()| fs::rename(&away, &location)).expect("a repaired location");
+    let message = machine.admin(&["restore", "--replace"]).expect_err("two candidates");
+    machine.admin(&["restore", "--replace", quoted(&message, "/")]).expect("a restore");
+    assert!(serves_later_data(&mut machine));
+}

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::time::SystemTime;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use kelson_backup::{BackupError, BackupName, BackupSource, Repository};
 use kelson_bolt::{Db, schema};
 use kelson_node::discovery::JoinToken;
@@ -102,7 +102,11 @@ impl BackupChoice {
                 (name, snapshot)
             }
         };
-        newest_by_revision(&source, newest, secret, scratch).await
+        let fetched = newest_by_revision(&source, newest, secret, scratch).await?;
+        if let Some(found) = BackupName::parse(&fetched.name).filter(|_| dir.is_own_external_location(&self.source)) {
+            check_no_newer_local(dir, &found).await?;
+        }
+        Ok(fetched)
     }
 
     /// The oldest first.
@@ -138,6 +142,16 @@ impl BackupChoice {
         latest.sort();
         if latest.len() > 1 { Err(SeveralHistories { latest }.into()) } else { Ok(()) }
     }
+}
+
+/// Fails if the server saved a newer backup than `found` in its data directory, while its location was failing.
+async fn check_no_newer_local(dir: &DataDir, found: &BackupName) -> Result<()> {
+    let local = Repository::new(&dir.backups().to_string_lossy())?.list().await.unwrap_or_default();
+    let mut names = local.into_iter().map(|backup| backup.name);
+    if let Some(newer) = names.rfind(|name| name.cluster == found.cluster && name.time > found.time) {
+        bail!("the data directory has a newer backup: name either `{}/{newer}` or `{found}`", dir.backups().display());
+    }
+    Ok(())
 }
 
 /// Whether a file is an unencrypted snapshot, as `kelson snapshot salvage` writes it.

@@ -5,6 +5,7 @@
 pub mod choice;
 mod history;
 
+use std::fs::File;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -94,6 +95,8 @@ pub struct BackupTask {
     ca_generation: u64,
     /// Time of the start or of the last attempt. A later backup with this server's name is of another process.
     attempted: i64,
+    /// Time of the last backup that went to the data directory because the location failed.
+    saved_locally: Option<i64>,
     requests: mpsc::Receiver<BackupRequest>,
     status: watch::Sender<BackupStatus>,
     restore_point: watch::Sender<RestorePoint>,
@@ -122,6 +125,7 @@ impl BackupTask {
             health: health.clone(),
             ca_generation: records.known.borrow().ca_generation,
             attempted: now(),
+            saved_locally: None,
             node: node.clone(),
             records: records.clone(),
             latest,
@@ -172,7 +176,7 @@ impl BackupTask {
                 Some(request) = self.requests.recv() => Some(request),
                 () = scheduled => None,
             };
-            let made = self.back_up().await;
+            let made = self.back_up(request.is_some()).await;
             match &made {
                 Ok(name) => {
                     tracing::info!(name, "a backup is saved");
@@ -230,15 +234,14 @@ impl BackupTask {
         });
     }
 
-    async fn back_up(&mut self) -> Result<String> {
+    async fn back_up(&mut self, is_requested: bool) -> Result<String> {
         // Names differ by their second.
-        while now() == self.latest.time {
+        while now() == self.latest.time || Some(now()) == self.saved_locally {
             sleep(Duration::from_millis(100)).await;
         }
         // Damaged data must not displace the good backups.
         let is_corrupt = self.node.reader().alarms().iter().any(|alarm| alarm.kind == AlarmKind::Corrupt);
         ensure!(!is_corrupt, "the store has the alarm CORRUPT: see `kelson doctor`");
-        self.dir.check_backup_disk(self.settings.repository.location())?;
         // This read also brings the member up to date, so a server that is cut off saves no old state as the newest.
         let keys = self.records.keys().await.context("most servers must run")?.keys;
         let name = BackupName { time: now(), ..self.latest.clone() };
@@ -256,10 +259,24 @@ impl BackupTask {
         failpoint::check("server-backup/save")?;
         let repository = self.settings.repository.clone();
         let last_attempt = std::mem::replace(&mut self.attempted, name.time);
-        let name = repository.save(name, snapshot, keys.token_secret(), &scratch).await?.name;
-        let read_back = match repository.read_back(&name.to_string(), keys.token_secret(), &scratch).await {
-            Err(error) if error.is_mismatch() => bail!("{}: {error}", repository.location()),
-            other => other,
+        let secret = keys.token_secret();
+        let saving = async {
+            self.dir.check_backup_disk(repository.location())?;
+            repository.save(name.clone(), snapshot.try_clone()?, secret, &scratch).await?;
+            match repository.read_back(&name.to_string(), secret, &scratch).await {
+                Err(error) if error.is_mismatch() => bail!("{}: {error}", repository.location()),
+                other => anyhow::Ok(other),
+            }
+        };
+        let saved = saving.await;
+        let read_back = match saved {
+            Err(error) if !self.dir.is_default_location(repository.location()) => {
+                match self.save_locally(name, snapshot, secret, is_requested).await {
+                    Ok(()) => bail!("{error:#}; backups are saved in {} meanwhile", self.dir.backups().display()),
+                    Err(local) => bail!("{error:#}; a local backup has failed too: {local:#}"),
+                }
+            }
+            saved => saved?,
         };
         if read_back.is_ok() {
             self.set_restore_point(name.time);
@@ -273,6 +290,21 @@ impl BackupTask {
         failure.iter().for_each(|failure| tracing::warn!("{failure}"));
         self.health.report("backup-retention", failure);
         Ok(self.latest.to_string())
+    }
+
+    /// Saves a backup in the data directory while the location fails. Retries save none before the schedule asks for
+    /// one, because they would displace the older ones within minutes.
+    async fn save_locally(&mut self, name: BackupName, snapshot: File, secret: &str, is_requested: bool) -> Result<()> {
+        let due = self.settings.schedule.as_ref().and_then(|schedule| next_due(schedule, self.saved_locally, now()));
+        if !is_requested && self.saved_locally.is_some() && due.is_none_or(|due| due > now()) {
+            return Ok(());
+        }
+
+        let local = Repository::new(&self.dir.backups().to_string_lossy())?;
+        let name = local.save(name, snapshot, secret, self.dir.path()).await?.name;
+        local.read_back(&name.to_string(), secret, self.dir.path()).await?;
+        self.saved_locally = Some(name.time);
+        Ok(local.prune(&name, self.settings.retention).await?)
     }
 
     /// Records the latest backup. Deletes the oldest ones if it can be read, and no other process writes them.

@@ -94,6 +94,15 @@ impl DataDir {
             || files.any(|file| BackupName::parse(&file.file_name().to_string_lossy()).is_some())
     }
 
+    pub(crate) fn is_default_location(&self, location: &str) -> bool {
+        self.unless_default(location).is_none()
+    }
+
+    /// Whether the latest backup went to `location`, and that is not the default.
+    pub(crate) fn is_own_external_location(&self, location: &str) -> bool {
+        self.unless_default(location).is_some_and(|location| Some(location) == self.backup_record().location)
+    }
+
     /// The location in a form that does not depend on the working directory.
     fn unless_default(&self, location: &str) -> Option<String> {
         match std::path::absolute(location) {

@@ -85,3 +85,18 @@ fn a_restore_does_not_pass_over_a_newer_local_backup() {
     machine.admin(&["restore", "--replace", quoted(&message, "/")]).expect("a restore");
     assert!(serves_later_data(&mut machine));
 }
+
+#[test]
+fn the_last_backup_of_the_previous_release_outlasts_the_retention() {
+    let mut machine = Machine::new("upgraded");
+    let before = found(&mut machine);
+    stop(&mut machine);
+    let file = machine.data().join("backups.json");
+    let mut record: serde_json::Value = serde_json::from_slice(&fs::read(&file).expect("a record")).expect("JSON");
+    record.as_object_mut().expect("an object").retain(|name, _| name != "release" && name != "beforeUpgrade");
+    fs::write(&file, record.to_string()).expect("the record of an earlier release");
+
+    machine.start(&[IDLE[0], IDLE[1], "--backup-retention=1"]);
+    let names = [before, back_up(&machine), back_up(&machine)];
+    assert_eq!(names.map(|name| machine.data().join("backups").join(name).exists()), [true, false, true]);
+}

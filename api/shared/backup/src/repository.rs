@@ -181,6 +181,14 @@ impl Repository {
     /// # Errors
     /// If the location cannot be read or lacks `latest`, or a backup cannot be deleted. The others are deleted then.
     pub async fn prune(&self, latest: &BackupName, retention: usize) -> Result<()> {
+        self.prune_except(latest, retention, None).await
+    }
+
+    /// [`Repository::prune`] that also keeps the backup with the time `kept`, however old it is.
+    ///
+    /// # Errors
+    /// As [`Repository::prune`].
+    pub async fn prune_except(&self, latest: &BackupName, retention: usize, kept: Option<i64>) -> Result<()> {
         let mut earlier: Vec<_> = self.list().await?.into_iter().map(|backup| backup.name).collect();
         if !earlier.contains(latest) {
             return Err(BackupError::Missing(format!("{} with the name {latest}", self.location)));
@@ -188,6 +196,7 @@ impl Repository {
         earlier.retain(|name| name.has_origin_of(latest) && name != latest);
         earlier.sort_by_key(|name| (name.time <= latest.time, name.time));
         earlier.truncate((earlier.len() + 1).saturating_sub(retention));
+        earlier.retain(|name| Some(name.time) != kept);
 
         let mut outcome = Ok(());
         for name in earlier {

@@ -191,7 +191,9 @@ impl ClusterUpgrade {
         retry(API_PATIENCE, async || self.api.status().await).await?;
         let made = during("backup", self.api.post::<String>("/kelson/v1/backups")).await;
         println!("backup {}", made.context("no backup was made (--no-backup goes on without one)")?);
-        println!("keep a copy of it: its server deletes its oldest backups");
+        if self.servers().all(|server| server.missing_of(PackageKind::Kelson).is_none()) {
+            println!("keep a copy of it: its server deletes its oldest backups");
+        }
         Ok(())
     }
 

@@ -321,7 +321,7 @@ impl BackupTask {
             bail!("a copy of this server has written {}: stop it, or change its --backup-location", foreign.name);
         }
         failpoint::check("server-backup/prune")?;
-        Ok(repository.prune(latest, self.settings.retention).await?)
+        Ok(repository.prune_except(latest, self.settings.retention, self.dir.backup_record().before_upgrade).await?)
     }
 }
 

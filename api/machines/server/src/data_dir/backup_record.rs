@@ -9,6 +9,7 @@ use kelson_node::{is_mount_or_link, mount_point_of};
 use serde::{Deserialize, Serialize};
 
 use super::{DataDir, write};
+use crate::VERSION;
 
 /// What a server knows of its latest backup.
 #[derive(Default, Serialize, Deserialize)]
@@ -24,6 +25,10 @@ pub struct BackupRecord {
     pub ca_generation: Option<u64>,
     /// Time of the newest backup that could be read back, in seconds since 1970, or 0.
     pub read_back: Option<i64>,
+    /// The version of Kelson that wrote this record; empty up to 0.3.0.
+    release: String,
+    /// Time of the previous release's last backup, which a rollback needs.
+    pub before_upgrade: Option<i64>,
 }
 
 impl DataDir {
@@ -64,7 +69,18 @@ impl DataDir {
         let has_external = location.is_some() || self.has_external_backups();
         let ca_generation = Some(ca_generation);
         let read_back = Some(read_back);
-        let record = BackupRecord { location, disk, has_external, history: history.into(), ca_generation, read_back };
+        let earlier = self.backup_record();
+        let before_upgrade = if earlier.release == VERSION { earlier.before_upgrade } else { earlier.read_back };
+        let record = BackupRecord {
+            location,
+            disk,
+            has_external,
+            history: history.into(),
+            ca_generation,
+            read_back,
+            release: VERSION.into(),
+            before_upgrade,
+        };
         write(&self.backup_record_file(), &serde_json::to_string(&record)?)
     }
 

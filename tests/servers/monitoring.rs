@@ -88,3 +88,56 @@ fn the_failures_of_a_webhook_are_counted() {
     }
     assert!(page.contains("apiserver_admission_controller_admission_duration_seconds_count{name="), "{page}");
 }
+
+#[test]
+fn the_services_of_kube_prometheus_stack_get_the_servers_as_targets() {
+    let mut cluster = Fixture::start(Machine::new("first"), &[]);
+    let admin = cluster.server.kubeconfig();
+    let post = |path: &str, object: Value| assert_eq!(cluster.send(&admin, "POST", path, &object).0, 201);
+    let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
+    let definition = json!({"metadata": {"name": "servicemonitors.monitoring.coreos.com"}, "spec": {
+        "group": "monitoring.coreos.com", "scope": "Namespaced",
+        "names": {"plural": "servicemonitors", "kind": "ServiceMonitor"},
+        "versions": [{"name": "v1", "served": true, "storage": true, "schema": schema}],
+    }});
+    post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    let monitors = "/apis/monitoring.coreos.com/v1/servicemonitors?labelSelector=release%3Dstack";
+    cluster.get(monitors);
+
+    let components = [("kube-scheduler", "http-metrics"), ("etcd", "kelson-https")];
+    for (name, _) in components {
+        // A server on a loopback address publishes no slice itself.
+        let labels = json!({
+            "kubernetes.io/service-name": format!("kelson-{name}"),
+            "endpointslice.kubernetes.io/managed-by": "server.kelson.dev",
+        });
+        let slice = json!({
+            "metadata": {"name": name, "labels": labels}, "addressType": "IPv4",
+            "endpoints": [{"addresses": ["192.0.2.7"]}], "ports": [{"port": 7}],
+        });
+        post("/apis/discovery.k8s.io/v1/namespaces/kube-system/endpointslices", slice);
+        let service = json!({
+            "metadata": {"name": name, "labels": {"app": name, "jobLabel": name, "release": "stack"}},
+            "spec": {"clusterIP": "None", "selector": {"component": name}, "ports": [{"name": "http-metrics", "port": 1}]},
+        });
+        post("/api/v1/namespaces/kube-system/services", service);
+    }
+
+    let monitor =
+        cluster.until("a monitor", |cluster| cluster.get(monitors).pointer("/items/0").cloned().ok_or("none"));
+    assert_eq!(monitor["spec"]["endpoints"][0]["scheme"], "https");
+    for (name, port) in components {
+        let path = format!("/api/v1/namespaces/kube-system/endpoints?labelSelector=app%3D{name},release%3Dstack");
+        let expect = |expected: Value| {
+            poll::until("the targets", START, || {
+                let list = cluster.get(&path);
+                let all = list["items"].as_array().into_iter().flatten();
+                let subsets: Value = all.filter_map(|endpoints| endpoints.pointer("/subsets/0").cloned()).collect();
+                if subsets == expected { Ok(()) } else { Err(subsets) }
+            });
+        };
+        expect(json!([{"addresses": [{"ip": "192.0.2.7"}], "ports": [{"name": port, "port": 7, "protocol": "TCP"}]}]));
+        cluster.send(&admin, "DELETE", &format!("/api/v1/namespaces/kube-system/services/{name}"), &Value::Null);
+        expect(json!([]));
+    }
+}

@@ -3,6 +3,7 @@
 //! They have the certificate and the TLS settings of the API port, and its users and roles. A default port that is
 //! taken stays closed, so that servers can share a machine with each other and with Kubernetes' own programs.
 
+mod chart;
 mod component;
 pub mod ports;
 pub mod sources;
@@ -12,6 +13,7 @@ pub mod tasks;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use futures_util::future::join;
 use kelson_common::prometheus::TextWriter;
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::ServerTls;
@@ -63,7 +65,8 @@ pub async fn start(ports: MetricsPorts, context: &Arc<ServerContext>, tls: &Serv
         }
     }
 
-    let publishing = tasks.token().run_until_cancelled_owned(targets::publish(context.clone(), published));
+    let publishing = join(targets::publish(context.clone(), published), chart::publish(context.clone()));
+    let publishing = tasks.token().run_until_cancelled_owned(publishing);
     tasks.start("metrics targets", async move {
         publishing.await;
         anyhow::Ok(())

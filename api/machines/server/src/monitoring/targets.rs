@@ -16,10 +16,10 @@ use super::component::Component;
 use crate::context::ServerContext;
 use crate::stored_objects::KUBE_SYSTEM;
 
-const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
-const MANAGER: &str = "server.kelson.dev";
+pub(super) const MANAGED_BY: &str = "endpointslice.kubernetes.io/managed-by";
+pub(super) const MANAGER: &str = "server.kelson.dev";
 /// Time between two checks of the objects.
-const INTERVAL: Duration = Duration::from_secs(30);
+pub(super) const INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
 struct Slice {
@@ -77,7 +77,7 @@ async fn update(context: &ServerContext, ports: &[(Component, SocketAddr)], is_w
     Ok(())
 }
 
-fn service_name(component: Component) -> String {
+pub(super) fn service_name(component: Component) -> String {
     format!("kelson-{}", component.name())
 }
 

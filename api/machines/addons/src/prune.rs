@@ -10,6 +10,7 @@ use kelson_wire::kube;
 use kelson_wire::url::format_url;
 
 use crate::apply::{AnyObject, Applier};
+use crate::owners;
 
 /// Annotation that decides for an object without a manifest: `false` keeps it, and `true` deletes it with its data.
 const PRUNE: &str = "kelson.dev/prune";
@@ -62,7 +63,8 @@ pub async fn prune(applier: &Applier, key: &str, path: &str, doubt: Option<Strin
         "" => format!("{resource} {}", quote(metadata.name())),
         namespace => format!("{resource} {} -n {namespace}", quote(metadata.name())),
     };
-    let obstacle = match doubt {
+    let new_owner = owners::new_owner(&object).filter(|_| choice != Some("true"));
+    let obstacle = match doubt.or_else(|| new_owner.map(|manager| format!("{manager} manages it now"))) {
         None if choice != Some("true") => match find_data(applier, &resource, metadata).await {
             Ok(data) => data.map(|data| format!("{data} would be deleted with it")),
             Err(error) => Some(format!("its content is unknown ({error:#})")),

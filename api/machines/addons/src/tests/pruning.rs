@@ -120,3 +120,22 @@ async fn no_deletion_is_advised_for_an_object_that_another_server_applies() {
     cluster.apply(folder.path(), &[]).await.unwrap();
     assert!(cluster.has(&Gvr::CONFIG_MAPS, "note").await);
 }
+
+#[tokio::test]
+async fn an_object_that_another_client_has_recreated_or_adopted_stays() {
+    let cluster = Cluster::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let notes = ["recreated", "adopted", "labelled"];
+    let documents = notes.map(|name| NOTE.replace("note}", &format!("{name}}}, data: {{a: b}}")));
+    cluster.apply(folder.path(), &documents.each_ref().map(String::as_str)).await.unwrap();
+    cluster.client.delete(&Gvr::CONFIG_MAPS, "default", "recreated", &json!({})).await.unwrap();
+    cluster.create(&Gvr::CONFIG_MAPS, json!({"metadata": {"name": "recreated"}, "data": {"a": "own"}})).await;
+    let release = json!({"metadata": {"annotations": {"meta.helm.sh/release-name": "shop"}}});
+    cluster.patch(&Gvr::CONFIG_MAPS, "adopted", release).await;
+    cluster.patch(&Gvr::CONFIG_MAPS, "labelled", json!({"metadata": {"labels": {"a": "b"}}})).await;
+
+    assert!(cluster.apply(folder.path(), &[SHOP]).await.unwrap_err().contains("manages it now"));
+    for name in notes {
+        assert_eq!(cluster.has(&Gvr::CONFIG_MAPS, name).await, name != "labelled", "{name}");
+    }
+}

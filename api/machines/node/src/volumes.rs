@@ -88,6 +88,13 @@ fn delete(path: &Path, record: &Path) -> Result<()> {
         delete_unmounted(path)?;
         ensure!(!path.exists(), "it has a mount, whose data stays: unmount that");
         tracing::warn!("{} is deleted, because the claim of its volume is", path.display());
+    } else if let Some(parent) = path.parent().filter(|_| record.exists()) {
+        // The data would return with the disk, after its volume was reported as deleted.
+        ensure!(
+            parent.exists(),
+            "its disk is missing: mount it, or give it up with `mkdir -p -m 700 {}`",
+            quote_path(parent)
+        );
     }
     delete_unmounted(record)
 }
@@ -112,6 +119,7 @@ mod tests {
         create(&path, &record).unwrap();
         std::fs::rename(root.path().join("a disk"), root.path().join("elsewhere")).unwrap();
 
+        assert!(delete(&path, &record).is_err(), "the data is not deleted yet");
         let message = create(&path, &record).unwrap_err().to_string();
         assert!(!path.exists());
         let remedy = message.split('`').nth(1).unwrap();

@@ -8,6 +8,7 @@ mod custom_ca;
 pub mod data;
 mod diagnosis;
 pub mod fixture;
+mod load_balancer;
 pub mod machine;
 mod monitoring;
 mod node_view;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kelson_node::addresses::IpFamily;
 use kelson_node::changes::Changes;
 use kelson_node::discovery::ClusterInfo;
-use kelson_node::objects::{EXTERNAL_ADDRESS, NAT_ADDRESS, NodeView, VXLAN_PORT};
+use kelson_node::objects::{EXTERNAL_ADDRESS, LISTENING_PORTS, NAT_ADDRESS, NodeView, VXLAN_PORT};
 use kelson_objects::core::ServiceStatus;
 use kelson_objects::json_view;
 use kelson_wire::kube::informer::Informer;
@@ -62,6 +62,7 @@ struct EndpointSlice {
 
 #[json_view]
 struct Endpoint {
+    addresses: Vec<String>,
     node_name: String,
     conditions: EndpointConditions,
 }
@@ -117,6 +118,16 @@ fn usable_addresses(nodes: &[Arc<NodeView>], cluster_ips: &HashSet<IpAddr>) -> H
         external.into_iter().chain(node.addresses()).filter(is_free).collect()
     };
     nodes.iter().filter(|node| node.is_real()).map(|node| (node.metadata.name.clone(), of_node(node))).collect()
+}
+
+/// Whether a Service would take the traffic of a program on a node. It keeps an address that it already has, and the
+/// program may be its own pod in the host's network.
+fn would_displace(service: &Service, ports: &[String], slices: &[Arc<EndpointSlice>], node: &NodeView) -> bool {
+    let Some(listening) = node.metadata.annotations.get(LISTENING_PORTS) else { return false };
+    let backends = slices.iter().flat_map(|slice| &slice.endpoints).flat_map(|endpoint| &endpoint.addresses);
+    let mut used = backends.filter_map(|address| address.parse::<IpAddr>().ok()).chain(service.addresses());
+    listening.split(',').any(|taken| ports.iter().any(|port| port == taken))
+        && !used.any(|address| node.addresses().any(|own| own == address))
 }
 
 /// Hands out ports and addresses, in the order of the requests.
@@ -178,6 +189,13 @@ impl Allocator {
                 return Err(format!("port {port} is in use by {}; choose another one", holder.name));
             }
         }
+        let (occupied, nodes): (Vec<&NodeView>, Vec<&NodeView>) =
+            nodes.into_iter().partition(|node| would_displace(service, &ports, slices, node));
+        if let Some(node) = occupied.first().filter(|_| nodes.is_empty()) {
+            let name = &node.metadata.name;
+            let ports = ports.join(" or ");
+            return Err(format!("a program on the node {name} listens on {ports}; stop it, or choose another port"));
+        }
         for port in ports {
             let name = format!("the Service {}", service.metadata.key());
             self.holders.entry(port).or_default().push(Holder { name, address, families: families.clone() });
@@ -211,7 +229,7 @@ pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo
     let known = services.clone();
     slices.on_change(move |delta| {
         let service = delta.latest().service().and_then(|key| known.get(&key));
-        if service.is_some_and(|service| service.spec.external_traffic_policy == "Local") {
+        if service.is_some_and(|service| service.is_served()) {
             marker.mark();
         }
     });

@@ -21,6 +21,8 @@ pub const EXTERNAL_ADDRESS: &str = "kelson.dev/external-address";
 pub const VOLUME_DIR: &str = "kelson.dev/volume-dir";
 /// Annotation of a Node: the UIDs of released volumes whose data it has deleted, separated by commas.
 pub const DELETED_VOLUMES: &str = "kelson.dev/deleted-volumes";
+/// Annotation of a Node: the ports that its own programs use, such as `22/TCP,53/UDP`.
+pub const LISTENING_PORTS: &str = "kelson.dev/listening-ports";
 /// Label of a local volume: the name of its node.
 pub const VOLUME_NODE: &str = "kelson.dev/volume-node";
 

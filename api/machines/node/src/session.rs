@@ -163,6 +163,11 @@ impl Session<'_> {
             let records = self.layout.volume_records();
             start_loop(tasks, "volumes", volumes::keep(client.clone(), name.clone(), records, annotations.clone()));
         }
+        if self.info.is_some_and(|info| info.has("load-balancer")) {
+            let further = &self.machine.further;
+            let addresses = [Some(self.machine.address), further.second, further.external].into_iter().flatten();
+            start_loop(tasks, "listeners", network::listeners::keep(addresses.collect(), annotations.clone()));
+        }
         let enforced = CancellationToken::new();
         let mut removed = if port.is_none() { network::remove_vxlan(programs).await } else { Ok(()) };
         if features.network == PodNetwork::External {

@@ -5,6 +5,7 @@ mod docker;
 pub mod families;
 mod forwarding;
 mod links;
+pub mod listeners;
 mod nat;
 mod plan;
 pub mod resolver;

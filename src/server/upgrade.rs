@@ -37,11 +37,14 @@ pub struct UpgradeFlags {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     skip: Vec<String>,
     /// Leave the pods on their nodes.
-    #[arg(long, conflicts_with_all = ["drain_timeout", "evict_bare_pods"])]
+    #[arg(long, conflicts_with_all = ["drain_timeout", "evict_bare_pods", "delete_emptydir_data"])]
     no_drain: bool,
     /// Also evict pods that no controller creates again.
     #[arg(long)]
     evict_bare_pods: bool,
+    /// Also evict pods with emptyDir volumes, whose data is deleted.
+    #[arg(long)]
+    delete_emptydir_data: bool,
     /// How long the pods of one node may take to leave.
     #[arg(long, default_value = "10m", value_name = "DURATION", value_parser = interval::parse_positive)]
     drain_timeout: Duration,
@@ -74,6 +77,7 @@ impl From<UpgradeFlags> for UpgradeOptions {
             skip: flags.skip,
             no_drain: flags.no_drain,
             evict_bare_pods: flags.evict_bare_pods,
+            delete_emptydir_data: flags.delete_emptydir_data,
             drain_timeout: flags.drain_timeout,
             ready_timeout: flags.ready_timeout,
             no_backup: flags.no_backup,

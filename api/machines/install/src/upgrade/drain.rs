@@ -5,13 +5,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use kelson_clusters::cluster::kubernetes::{Kubernetes, Refused};
+use kelson_objects::Object;
 use kelson_objects::core::{Node, Pod};
 use kelson_server::cordon::{self, CORDONS_PATH};
 use kelson_wire::kube::{Gvr, ListParams, PatchKind};
 use kelson_wire::url::{field_equals, format_url};
 use serde::de::IgnoredAny;
 
-use crate::remote::cluster::{ClusterApi, retry};
+use super::options::UpgradeOptions;
+use crate::remote::cluster::{API_PATIENCE, ClusterApi, retry};
 
 /// Cordons a node unless it is cordoned, or ends a cordon that an upgrade has set.
 pub async fn set_cordon(api: &ClusterApi, name: &str, is_wanted: bool) -> Result<()> {
@@ -35,19 +37,36 @@ pub async fn pods_on(api: &ClusterApi, node: &str) -> Result<Vec<Pod>> {
     Ok(api.client.list(&Gvr::PODS, "", &ListParams { field_selector, ..ListParams::default() }).await?.items)
 }
 
-/// The pods that an eviction would end for good, as `namespace/name`. A mirror pod has its Node as controller.
-pub async fn bare_pods(api: &ClusterApi, node: &str) -> Result<Vec<String>> {
-    let pods = pods_on(api, node).await?;
-    let bare = pods.iter().map(Pod::metadata).filter(|pod| {
-        pod.deletion_timestamp().is_none()
-            && !pod.owner_references().iter().any(|owner| owner.controller() == Some(true))
-    });
-    Ok(bare.map(|pod| format!("{}/{}", pod.namespace(), pod.name())).collect())
+/// Refuses a drain that would lose pods or their data without the user's consent, as `kubectl drain` does.
+pub async fn check_losses(api: &ClusterApi, node: &str, options: &UpgradeOptions) -> Result<()> {
+    refuse_losses(&retry(API_PATIENCE, async || pods_on(api, node).await).await?, options)
 }
 
-pub fn refuse_bare(pods: &[String]) -> Result<()> {
-    ensure!(pods.is_empty(), "no controller would create {} again: use --evict-bare-pods", pods.join(", "));
+fn refuse_losses(pods: &[Pod], options: &UpgradeOptions) -> Result<()> {
+    let mut bare = Vec::new();
+    let mut with_data = Vec::new();
+    for pod in pods.iter().filter(|pod| pod.metadata().deletion_timestamp().is_none()) {
+        let metadata = pod.metadata();
+        let name = format!("{}/{}", metadata.namespace(), metadata.name());
+        match metadata.owner_references().iter().find(|owner| owner.controller() == Some(true)) {
+            // These pods are not evicted. A mirror pod has its Node as controller.
+            Some(owner) if matches!(owner.kind(), "DaemonSet" | "Node") => {}
+            None if !options.evict_bare_pods => bare.push(name),
+            Some(_) if !options.delete_emptydir_data && has_empty_dir(pod) => with_data.push(name),
+            _ => {}
+        }
+    }
+    ensure!(bare.is_empty(), "no controller would create {} again: use --evict-bare-pods", bare.join(", "));
+    ensure!(
+        with_data.is_empty(),
+        "a drain would delete the emptyDir volumes of {}: use --delete-emptydir-data or --no-drain",
+        with_data.join(", ")
+    );
     Ok(())
+}
+
+fn has_empty_dir(pod: &Pod) -> bool {
+    pod.spec().volumes().iter().any(|volume| volume.json().get("emptyDir").is_some())
 }
 
 /// Evicts the pods of a cordoned node as their disruption budgets allow, and waits for their end.
@@ -71,4 +90,26 @@ pub async fn evict(api: &ClusterApi, node: &str, limit: Duration) -> Result<()> 
         Ok(())
     };
     retry(limit, attempt).await
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_drain_deletes_empty_dirs_only_on_request() {
+        for (owner, volume, delete_emptydir_data, is_allowed) in [
+            ("ReplicaSet", "emptyDir", false, false),
+            ("ReplicaSet", "emptyDir", true, true),
+            ("ReplicaSet", "configMap", false, true),
+            ("DaemonSet", "emptyDir", false, true),
+        ] {
+            let metadata = json!({"ownerReferences": [{"kind": owner, "controller": true}]});
+            let pod = Pod::from(json!({"metadata": metadata, "spec": {"volumes": [{volume: {}}]}}));
+            let options = UpgradeOptions { delete_emptydir_data, ..UpgradeOptions::default() };
+            assert_eq!(refuse_losses(&[pod], &options).is_ok(), is_allowed, "{owner} with {volume}");
+        }
+    }
 }

@@ -75,9 +75,7 @@ impl MachineUpgrade<'_> {
         if self.target.facts.is_unfinished && !self.target.node.as_ref().is_some_and(is_ready) {
             return Ok(());
         }
-        if !self.options.evict_bare_pods {
-            drain::refuse_bare(&retry(API_PATIENCE, async || drain::bare_pods(self.api, name).await).await?)?;
-        }
+        drain::check_losses(self.api, name, self.options).await?;
         drain::evict(self.api, name, self.options.drain_timeout).await
     }
 

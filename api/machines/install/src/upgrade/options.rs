@@ -19,6 +19,7 @@ pub struct UpgradeOptions {
     pub skip: Vec<String>,
     pub no_drain: bool,
     pub evict_bare_pods: bool,
+    pub delete_emptydir_data: bool,
     pub drain_timeout: Duration,
     pub ready_timeout: Duration,
     pub no_backup: bool,

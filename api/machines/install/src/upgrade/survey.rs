@@ -13,7 +13,7 @@ use kelson_server::cordon::has_own_cordon;
 use super::drain;
 use super::options::UpgradeOptions;
 use super::order::Candidate;
-use crate::remote::cluster::{API_PATIENCE, ClusterApi, is_ready, retry};
+use crate::remote::cluster::{ClusterApi, is_ready};
 use crate::remote::machine::{MachineFacts, RemoteMachine};
 use crate::remote::packages::{Package, PackageKind, Packages, Release};
 use crate::remote::ssh::Ssh;
@@ -84,8 +84,8 @@ impl Target {
                 bail!("it has Kelson {present}: {} would go back, or skip a minor release", wrong.release);
             }
         }
-        if self.needs_drain(options) && !options.evict_bare_pods {
-            drain::refuse_bare(&retry(API_PATIENCE, async || drain::bare_pods(api, &machine.name).await).await?)?;
+        if self.needs_drain(options) {
+            drain::check_losses(api, &machine.name, options).await?;
         }
         Ok(())
     }

@@ -117,3 +117,25 @@ fn the_remedies_for_keys_work() {
     cluster.succeed(&printed(&too_many, SERVER));
     rotate(&cluster.server, "service-account-key");
 }
+
+#[test]
+fn one_of_two_servers_is_not_uninstalled_while_the_other_needs_its_vote() {
+    let mut cluster = Fixture::start(Machine::new("first"), &[]);
+    let mut second = Machine::new("second");
+    cluster.join(&mut second);
+    data::stop(&mut second);
+    let uninstall = || {
+        let mut command = std::process::Command::new("unshare");
+        command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user"));
+        command.args([crate::cluster::KELSON, "uninstall", "--yes", "--data-dir"]).arg(second.data());
+        String::from_utf8_lossy(&command.output().expect("kelson runs").stderr).into_owned()
+    };
+    let refusal = uninstall();
+    assert!(refusal.contains("no quorum without this one") && second.data().join("member.json").exists(), "{refusal}");
+
+    data::stop(&mut cluster.server);
+    cluster.server.admin(&printed(&refusal, "kelson server")).expect("a reset");
+    cluster.assert_serves();
+    let errors = uninstall();
+    assert!(!second.data().join("member.json").exists(), "{errors}");
+}

@@ -35,6 +35,9 @@ pub async fn uninstall(found: Installation, keep_volumes: bool, confirm: fn() ->
     }
 
     found.servers.iter().try_for_each(DataDir::check_writable)?;
+    for server in found.servers.iter().filter(|server| !is_locked(server.path())) {
+        server.check_dispensable().await?;
+    }
     for node in &found.nodes {
         kelson_node::check_uninstall(&found.programs(node), node).await?;
     }

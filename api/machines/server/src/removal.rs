@@ -1,12 +1,12 @@
 //! Takes a server out of its cluster, and off its machine.
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use bytes::Bytes;
 use http::Request;
 use kelson_backup::BackupName;
 use kelson_common::failpoint;
 use kelson_node::{delete_entries, delete_unmounted, is_mount_or_link};
-use kelson_raft::STORE_ENTRIES;
+use kelson_raft::{Node, STORE_ENTRIES};
 use kelson_wire::kube::{Https, Kubeconfig};
 use kelson_wire::url::format_url;
 use serde::de::IgnoredAny;
@@ -14,8 +14,8 @@ use serde::de::IgnoredAny;
 use crate::admin::AdminClient;
 use crate::data_dir::replacement::is_replacement;
 use crate::data_dir::{DataDir, MEMBER};
-use crate::protocol::{self, SERVERS_PATH};
-use crate::reserve;
+use crate::protocol::{self, ClusterStatus, SERVERS_PATH};
+use crate::{member, reserve};
 
 impl DataDir {
     /// Whether the directory has the files of a server, or a rest of them.
@@ -46,6 +46,35 @@ impl DataDir {
             }
         }
         Err(failure)
+    }
+
+    /// Checks that no running server needs the vote of this stopped one.
+    ///
+    /// # Errors
+    /// The cluster has one other server, which could not even remove this one afterwards.
+    pub async fn check_dispensable(&self) -> Result<()> {
+        let Some(other) = Box::pin(self.dependent_server()).await else { return Ok(()) };
+        bail!(
+            "the server {other} has no quorum without this one, so nothing is deleted: start this server and \
+             uninstall it while it runs, or stop {other} and run `kelson server reset` there"
+        )
+    }
+
+    /// The only other voter, if it runs and still counts this server. A store that does not open has no vote to give.
+    async fn dependent_server(&self) -> Option<String> {
+        let _lock = self.lock_unchanged().ok()?;
+        let record = self.member().ok()?.filter(|record| record.has_store && self.check_store(record).is_ok())?;
+        let node = Node::open(member::config(self, &record)).await.ok()?;
+        let mut others = node.members();
+        node.shutdown().await.ok()?;
+        others.retain(|member| !member.is_learner && member.id != record.id);
+        let [other] = &others[..] else { return None };
+
+        let admin = Kubeconfig::load(&self.admin_kubeconfig()).ok()?;
+        let https = Https::new(&Kubeconfig { server: other.client_urls.first()?.clone(), ..admin }).ok()?;
+        let status: ClusterStatus = protocol::get(&https, SERVERS_PATH).await.ok()?;
+        let is_counted = status.servers.iter().any(|server| u64::from_str_radix(&server.id, 16) == Ok(record.id));
+        is_counted.then(|| other.name.clone())
     }
 
     /// Deletes the store, the keys and the local backups of a stopped server. Its node and the files of the user stay.

@@ -60,6 +60,35 @@ read_arguments() {
   source=${source%/} prefix=${prefix%/}
 }
 
+# wget_https URL: writes a file to standard output. wget has no option that keeps redirects on HTTPS, so this function
+# follows them itself.
+wget_https() {
+  case $(wget --version 2>&1) in
+    *"GNU Wget"*) ;;
+    *) fail "this wget cannot restrict a download to HTTPS: install curl or GNU wget" ;;
+  esac
+  url=$1
+  for _ in 1 2 3 4 5 6 7 8 9 10; do
+    status=0
+    wget -nv -S --max-redirect=0 --timeout=30 --tries=1 -O "$work/download" "$url" >"$work/headers" 2>&1 || status=$?
+    location=$(sed -n 's/^ *[Ll]ocation: *\([[:graph:]]*\).*/\1/p' "$work/headers" | tail -n 1)
+    url=${url%%\?*} host=${url#https://}
+    case $location in
+      '')
+        [ "$status" = 0 ] && cat "$work/download" && return
+        tail -n 2 "$work/headers" >&2
+        return 1
+        ;;
+      https://*) url=$location ;;
+      //*) url=https:$location ;;
+      /*) url=https://${host%%/*}$location ;;
+      *://*) fail "$1 redirects to a URL without HTTPS: use another source" ;;
+      *) url=${url%/*}/$location ;;
+    esac
+  done
+  fail "$1 redirects too often: use another source"
+}
+
 # fetch NAME: writes a file of the release to standard output.
 fetch() {
   case $source in
@@ -67,6 +96,8 @@ fetch() {
       if has curl; then
         curl --fail --silent --show-error --globoff --location --proto-redir "=https,${source%%:*}" \
           --connect-timeout 30 --speed-time 30 "$source/$1"
+      elif has wget && [ "${source%%:*}" = https ]; then
+        wget_https "$source/$1"
       elif has wget; then
         # Some builds of BusyBox crash on the option for a timeout.
         wget -q -O - "$source/$1"

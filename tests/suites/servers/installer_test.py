@@ -6,6 +6,7 @@ import http.server
 import io
 import os
 import shutil
+import ssl
 import subprocess
 import tarfile
 import tempfile
@@ -23,6 +24,14 @@ TOOLS = "cat cp cut dirname find getconf gzip ln mkdir mktemp mv rm sed sh sha25
 class QuietHandler(http.server.SimpleHTTPRequestHandler):
     def log_message(self, format: str, *arguments: object) -> None:
         pass
+
+    def do_GET(self) -> None:
+        """Redirects `/to/LOCATION` to LOCATION."""
+        if not self.path.startswith("/to/"):
+            return super().do_GET()
+        self.send_response(302)
+        self.send_header("Location", self.path.removeprefix("/to/"))
+        self.end_headers()
 
 
 def shell_script(body: str) -> bytes:
@@ -78,12 +87,24 @@ class InstallerTest(unittest.TestCase):
         lines = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files]
         (self.release / "SHA256SUMS").write_text("".join(lines) + f"{'0' * 64}  kelson-node-2-linux-amd64.tar.gz\n")
 
-    def serve(self) -> str:
+    def serve(self, scheme: str = "http") -> str:
         server = http.server.HTTPServer(("127.0.0.1", 0), functools.partial(QuietHandler, directory=str(self.release)))
+        if scheme == "https":
+            server.socket = self.trusted_tls().wrap_socket(server.socket, server_side=True)
         self.enterContext(server)
         threading.Thread(target=server.serve_forever, args=[0.01]).start()
         self.addCleanup(server.shutdown)
-        return f"http://127.0.0.1:{server.server_port}/"
+        return f"{scheme}://127.0.0.1:{server.server_port}/"
+
+    def trusted_tls(self) -> ssl.SSLContext:
+        certificate, key = self.home / "tls.crt", self.home / "tls.key"
+        request = "openssl req -x509 -nodes -newkey rsa:2048 -subj /CN=test -addext subjectAltName=IP:127.0.0.1"
+        subprocess.run([*request.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+        (self.home / ".wgetrc").write_text(f"ca_certificate = {certificate}\n")
+        (self.home / ".curlrc").write_text(f'cacert = "{certificate}"\n')
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(certificate, key)
+        return context
 
     def install(self, *arguments: str, piped: bool = False) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -134,6 +155,16 @@ class InstallerTest(unittest.TestCase):
         self.assert_fails_without_a_change("cannot get SHA256SUMS", url + "absent")
         self.assertIn("name the URL", self.install(piped=True).stderr)
         self.assert_installs(2, url, piped=True)
+
+    def test_a_download_over_https_is_redirected_only_to_https(self) -> None:
+        secure, plain = self.serve("https"), self.serve()
+        for tool, cause in [("curl", "cannot get SHA256SUMS"), ("wget", "without HTTPS")]:
+            self.provide(tool)
+            self.assert_fails_without_a_change(cause, f"{secure}to/{secure}to/{plain}")
+            self.assert_fails_without_a_change("cannot get SHA256SUMS", secure + "absent")
+            (self.tools / tool).unlink()
+        self.provide("wget")
+        self.assert_installs(2, f"{secure}to/{secure}to//")
 
     def test_a_damaged_or_missing_archive_is_refused(self) -> None:
         os.truncate(self.archive, self.archive.stat().st_size // 2)

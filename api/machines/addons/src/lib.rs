@@ -6,6 +6,7 @@
 mod apply;
 mod built_in;
 mod failures;
+mod host_ports;
 pub mod hosted;
 mod ingress;
 mod inventory;

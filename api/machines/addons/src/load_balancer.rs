@@ -15,9 +15,12 @@ use kelson_node::objects::{EXTERNAL_ADDRESS, LISTENING_PORTS, NAT_ADDRESS, NodeV
 use kelson_objects::core::ServiceStatus;
 use kelson_objects::json_view;
 use kelson_wire::kube::informer::Informer;
+use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::{Client, Gvr, ObjectMeta, PatchKind, Recorder};
 use serde_json::{Value, json};
+use tokio_util::sync::CancellationToken;
 
+use crate::host_ports::Pod;
 use crate::warnings::Warnings;
 
 const EXCLUDED: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
@@ -46,6 +49,7 @@ struct ServiceSpec {
     load_balancer_ip: String,
     external_traffic_policy: String,
     ports: Vec<ServicePort>,
+    selector: StringMap,
 }
 
 #[json_view]
@@ -81,6 +85,13 @@ impl Service {
     /// Those of its cluster IPs, the primary one first. kube-proxy serves no other.
     fn families(&self) -> Vec<IpFamily> {
         self.spec.cluster_ips.iter().filter_map(|ip| ip.parse().ok()).map(IpFamily::of).collect()
+    }
+
+    fn selects(&self, pod: &ObjectMeta) -> bool {
+        let selector = &self.spec.selector;
+        pod.namespace == self.metadata.namespace
+            && !selector.is_empty()
+            && selector.iter().all(|(key, value)| pod.labels.get(key) == Some(value))
     }
 
     fn addresses(&self) -> Vec<IpAddr> {
@@ -121,13 +132,20 @@ fn usable_addresses(nodes: &[Arc<NodeView>], cluster_ips: &HashSet<IpAddr>) -> H
 }
 
 /// Whether a Service would take the traffic of a program on a node. It keeps an address that it already has, and the
-/// program may be its own pod in the host's network.
-fn would_displace(service: &Service, ports: &[String], slices: &[Arc<EndpointSlice>], node: &NodeView) -> bool {
-    let Some(listening) = node.metadata.annotations.get(LISTENING_PORTS) else { return false };
+/// program may be its own pod.
+fn would_displace(
+    service: &Service,
+    ports: &[String],
+    slices: &[Arc<EndpointSlice>],
+    node: &NodeView,
+    pods: &[Arc<Pod>],
+) -> bool {
+    let listening = node.metadata.annotations.get(LISTENING_PORTS).into_iter().flat_map(|list| list.split(','));
+    let others = pods.iter().filter(|pod| pod.runs_on(&node.metadata.name) && !service.selects(&pod.metadata));
+    let mut taken = listening.map(String::from).chain(others.flat_map(|pod| pod.host_ports()));
     let backends = slices.iter().flat_map(|slice| &slice.endpoints).flat_map(|endpoint| &endpoint.addresses);
     let mut used = backends.filter_map(|address| address.parse::<IpAddr>().ok()).chain(service.addresses());
-    listening.split(',').any(|taken| ports.iter().any(|port| port == taken))
-        && !used.any(|address| node.addresses().any(|own| own == address))
+    taken.any(|port| ports.contains(&port)) && !used.any(|address| node.addresses().any(|own| own == address))
 }
 
 /// Hands out ports and addresses, in the order of the requests.
@@ -137,6 +155,8 @@ struct Allocator {
     addresses: HashMap<Arc<str>, Vec<IpAddr>>,
     /// By `PORT/PROTOCOL`.
     holders: HashMap<String, Vec<Holder>>,
+    /// The pods with host ports.
+    pods: Vec<Arc<Pod>>,
 }
 
 impl Allocator {
@@ -156,7 +176,7 @@ impl Allocator {
             let has = |name| node.metadata.annotations.contains_key(name);
             (!has(EXTERNAL_ADDRESS), has(NAT_ADDRESS), node.metadata.name.clone())
         });
-        Allocator { nodes, addresses, holders }
+        Allocator { nodes, addresses, holders, pods: Vec::new() }
     }
 
     /// The addresses of a Service, or why it gets none.
@@ -190,11 +210,11 @@ impl Allocator {
             }
         }
         let (occupied, nodes): (Vec<&NodeView>, Vec<&NodeView>) =
-            nodes.into_iter().partition(|node| would_displace(service, &ports, slices, node));
+            nodes.into_iter().partition(|node| would_displace(service, &ports, slices, node, &self.pods));
         if let Some(node) = occupied.first().filter(|_| nodes.is_empty()) {
             let name = &node.metadata.name;
             let ports = ports.join(" or ");
-            return Err(format!("a program on the node {name} listens on {ports}; stop it, or choose another port"));
+            return Err(format!("a program or pod on the node {name} has {ports}; stop it, or choose another port"));
         }
         for port in ports {
             let name = format!("the Service {}", service.metadata.key());
@@ -233,6 +253,20 @@ pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo
             marker.mark();
         }
     });
+    let pods = Informer::<Pod>::new(Gvr::PODS);
+    let with_host_ports = pods.index(|pod| pod.host_ports().next().map(drop));
+    let marker = changes.clone();
+    pods.on_change(move |delta| {
+        if delta.latest().host_ports().next().is_some() {
+            marker.mark();
+        }
+    });
+    // Pods are watched only from the first LoadBalancer Service on.
+    let needs_pods = CancellationToken::new();
+    let watch_pods = async {
+        needs_pods.cancelled().await;
+        pods.clone().run(client.clone()).await;
+    };
     let work = async {
         tokio::join!(nodes.wait_synced(), services.wait_synced(), slices.wait_synced());
         let mut warnings = Warnings::new(Recorder::new(client.clone(), "service-controller", 5), Gvr::SERVICES);
@@ -243,10 +277,15 @@ pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo
             };
             let ordered: BTreeMap<_, _> =
                 served.get(&()).into_iter().map(|service| (rank(&service), service)).collect();
+            if !ordered.is_empty() {
+                needs_pods.cancel();
+                pods.wait_synced().await;
+            }
             let all = services.all();
             let cluster_ips =
                 all.iter().flat_map(|one| &one.spec.cluster_ips).filter_map(|ip| ip.parse().ok()).collect();
             let mut allocator = Allocator::new(nodes.all(), info, &cluster_ips);
+            allocator.pods.extend(with_host_ports.get(&()));
             let mut has_failed = false;
             for service in ordered.into_values() {
                 let allocated = allocator.allocate(&service, &slices_of.get(&service.metadata.key()));
@@ -260,7 +299,7 @@ pub async fn run(client: &Client, nodes: &Informer<NodeView>, info: &ClusterInfo
             changes.next(if has_failed { RETRY } else { IDLE }).await;
         }
     };
-    tokio::join!(services.clone().run(client.clone()), slices.clone().run(client.clone()), work);
+    tokio::join!(services.clone().run(client.clone()), slices.clone().run(client.clone()), watch_pods, work);
 }
 
 /// Returns whether the status is written.

@@ -187,6 +187,26 @@ async fn workloads_get_dns_a_load_balancer_and_a_volume_until_these_are_switched
     cluster.until(&CLASSES, "local-path", Value::is_null).await;
 }
 
+#[tokio::test]
+async fn a_load_balancer_waits_for_the_host_port_of_another_pod() {
+    let cluster = Cluster::start().await;
+    cluster.add_node("a", "192.0.2.1").await;
+    cluster.create(&Gvr::SERVICE_ACCOUNTS, json!({"metadata": {"name": "web"}})).await;
+    let container = json!({"name": "web", "image": "web", "ports": [{"containerPort": 8080, "hostPort": 80}]});
+    let spec = json!({"nodeName": "a", "serviceAccountName": "web", "containers": [container]});
+    cluster.create(&Gvr::PODS, json!({"metadata": {"name": "web"}, "spec": spec})).await;
+    let spec = json!({"type": "LoadBalancer", "selector": {"app": "shop"}, "ports": [{"port": 80}]});
+    cluster.create(&Gvr::SERVICES, json!({"metadata": {"name": "shop"}, "spec": spec})).await;
+    let info = ClusterInfo { disabled: vec!["dns".into(), "ingress".into()], ..ClusterInfo::default() };
+    tokio::spawn(crate::run(cluster.admin.clone(), info, CancellationToken::new()));
+    warning(&cluster, "on the node a has 80/TCP").await;
+
+    cluster.patch(&Gvr::PODS, "web", json!({"metadata": {"labels": {"app": "shop"}}})).await;
+    cluster
+        .until(&Gvr::SERVICES, "shop", |shop| shop["status"]["loadBalancer"]["ingress"][0]["ip"] == "192.0.2.1")
+        .await;
+}
+
 async fn warning(cluster: &Cluster, text: &str) {
     until(async || {
         let events = cluster.client.list::<Value>(&Gvr::EVENTS, "default", &ListParams::default()).await.unwrap();

@@ -216,3 +216,17 @@ class InstallerTest(unittest.TestCase):
         self.assert_fails_without_a_change("no option --force", "--force")
         self.assert_fails_without_a_change("only one", "a", "b")
         self.assert_fails_without_a_change("cannot write to", "--prefix", str(self.archive))
+
+    def test_make_uninstall_removes_unused_units_and_no_files_of_others(self) -> None:
+        own = ["kelson-server.service", "kelson-node.service", "crio-.scope.d/kelson.conf"]
+        others = {"lib/systemd/system/crio-.scope.d/other.conf", "lib/kelson/bin/kubelet"}
+        for name in others | {f"lib/systemd/system/{unit}" for unit in own}:
+            (self.prefix / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.prefix / name).touch()
+
+        command = ["make", "-C", str(REPOSITORY), "uninstall", f"PREFIX={self.prefix}"]
+        environment = {"HOME": str(self.home), "PATH": f"{self.tools}:{os.environ['PATH']}"}
+        for systemctl, status, remaining in [("true", 2, set(self.installed())), ("false", 0, others)]:
+            self.replace_tool("systemctl", systemctl)
+            result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60)
+            self.assertEqual((result.returncode, set(self.installed())), (status, remaining), result.stderr)

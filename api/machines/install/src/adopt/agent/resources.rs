@@ -1,6 +1,6 @@
 //! Compares the resources that the cluster serves with those that Kelson serves from a copy of its data.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use kelson_objects::documents::{ApiResourceList, PartialObjectMetadataList};
@@ -29,13 +29,20 @@ pub async fn compare(cluster: &Client, copy: &Client, is_whole: bool, converted:
     let theirs = resources(cluster, &versions).await?;
     let ours = resources(copy, &versions).await?;
     let mut findings = Vec::new();
+    let mut unserved: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for Resource { group, name, path, is_listable } in theirs.difference(&ours) {
         let has_other_version = ours.iter().any(|other| other.group == *group && other.name == *name);
         if *is_listable && !has_other_version && has_objects(cluster, path).await? {
-            findings.push(Blocker(format!("Kelson does not serve {path}: delete its objects")));
+            findings.push(Blocker(format!(
+                "Kelson does not serve {path}, which has objects: stop using this API, or try again if it is new"
+            )));
         } else {
-            findings.push(Warning(format!("Kelson does not serve {path}")));
+            let version = path.strip_suffix(name.as_str()).unwrap_or(path).trim_end_matches('/');
+            unserved.entry(version).or_default().push(name);
         }
+    }
+    for (version, names) in unserved {
+        findings.push(Warning(format!("Kelson does not serve these resources of {version}: {}", names.join(", "))));
     }
 
     for Resource { group, name, path, is_listable } in &ours {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kelson_kube::pki::{Authority, kubeconfig};
 use kelson_kube::{Config, Gateway, User};
+use kelson_programs::rehearsal::Rehearsal;
 use kelson_programs::standalone::trial::of_controller_manager;
 use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::model::ModelStore;
@@ -269,6 +270,33 @@ async fn the_rehearsal_lists_deletions_and_restarts_and_calls_no_other_server() 
     }
     assert!(outside.accept().is_err(), "the rehearsal has opened a connection");
     live.client.get::<Value>(&Gvr::CONFIG_MAPS, "default", "orphan").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_api_server_of_a_rehearsal_cannot_connect_even_if_a_request_needs_it() {
+    let live = LiveCluster::start().await;
+    let outside = TcpListener::bind("127.0.0.1:0").unwrap();
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    let versions =
+        ["v1", "v2"].map(|name| json!({"name": name, "served": true, "storage": name == "v1", "schema": schema}));
+    let url = format!("https://{}", outside.local_addr().unwrap());
+    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": {"url": url}});
+    let spec = json!({
+        "group": "a.test", "scope": "Cluster", "names": {"kind": "Thing", "plural": "things"}, "versions": versions,
+        "conversion": {"strategy": "Webhook", "webhook": webhook},
+    });
+    live.create(&Gvr::CUSTOM_RESOURCE_DEFINITIONS, json!({"metadata": {"name": "things.a.test"}, "spec": spec})).await;
+
+    let flags = vec!["--service-cluster-ip-range=10.96.0.0/12".to_owned()];
+    let rehearsal = Rehearsal::start(flags, live.copy(usize::MAX).await.into_pairs()).await.unwrap();
+    let things = Gvr { group: "a.test", version: "v2", resource: "things", kind: "Thing", namespaced: false };
+    let thing = json!({"apiVersion": "a.test/v2", "kind": "Thing", "metadata": {"name": "one"}});
+    let is_refused = async || {
+        let error = rehearsal.client.create::<Value>(&things, "", &thing).await.unwrap_err();
+        anyhow::ensure!(error.to_string().contains("isolated from the network"), "{error}");
+        Ok(())
+    };
+    crate::remote::cluster::retry(Duration::from_secs(30), is_refused).await.unwrap();
 }
 
 #[tokio::test]

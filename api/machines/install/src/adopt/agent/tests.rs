@@ -60,7 +60,7 @@ fn settings_of_earlier_etcd_releases_are_translated_and_come_back() {
     let settings = "ETCD_EXPERIMENTAL_CORRUPT_CHECK_TIME=4h --proxy-refresh-interval=70000 ETCD_METRICS=extensive \
                     --experimental-compact-hash-check-enabled --feature-gates=SetMemberLocalAddr=false \
                     ETCD_INITIAL_CLUSTER_STATE=new --enable-v2=false --v2-deprecation=not-yet \
-                    ETCD_TLS_MAX_VERSION=TLS1.3 --cors=* --force-new-cluster=false";
+                    --cors=* --force-new-cluster=false";
     let present = machine_with(ETCD, settings);
     let adopted = arrange(&present, Layout::Adopted).unwrap();
     let store = &adopted[ETCD].pod;
@@ -75,7 +75,7 @@ fn settings_of_earlier_etcd_releases_are_translated_and_come_back() {
     assert_eq!(arrange(&adopted, Layout::Adopted).unwrap(), adopted);
 
     let relay = plan(&present, |planner| planner.member(Direction::FromEtcd)).unwrap();
-    assert_eq!((relay.flag("tls-max-version"), relay.variable("ETCD_TLS_MAX_VERSION")), (None, None));
+    assert_eq!((relay.flag("feature-gates"), relay.variable("ETCD_INITIAL_CLUSTER_STATE")), (Some(gates), None));
     let report = etcd_report(settings);
     assert!(!report.contains("blocker") && !report.contains("ETCD_METRICS"), "{report}");
 }
@@ -93,7 +93,8 @@ fn each_setting_of_etcd_that_is_not_carried_over_is_named() {
     let idle = "--proxy=off --experimental-enable-lease-checkpoint=true --experimental-memory-mlock=true \
                 --experimental-stop-grpc-service-on-defrag=true --feature-gates=LeaseCheckpoint=true ETCD_MAX_WALS=9 \
                 ETCD_UNSUPPORTED_ARCH=arm GOMAXPROCS=2 HTTPS_PROXY=proxy.test";
-    let refused = "--enable-v2=true ETCD_WAL_DIR=/wal ETCD_CONFIG_FILE=/etcd.yaml ETCD_CLIENT_CRL_FILE=/crl";
+    let refused = "--enable-v2=true ETCD_WAL_DIR=/wal ETCD_CONFIG_FILE=/etcd.yaml ETCD_CLIENT_CRL_FILE=/crl \
+                   ETCD_TLS_MAX_VERSION=TLS1.3";
     for (start, settings) in [("warning", idle), ("blocker", refused)] {
         for setting in settings.split_whitespace() {
             let report = etcd_report(setting);

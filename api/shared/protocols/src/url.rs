@@ -118,7 +118,7 @@ pub fn parse(url: impl Into<String>) -> Result<Uri, InvalidUrl> {
 
 /// Like `format!`, but escapes each argument: as a path segment, or as a query value if it follows a `=`.
 ///
-/// An optional first argument is a prefix that is already escaped. Placeholders must be `{}`.
+/// An optional first argument is an escaped prefix, which cannot be a literal. Placeholders must be `{}`.
 ///
 /// ```text
 /// let pod = format_url!("/api/v1/namespaces/{}/pods/{}", namespace, name);
@@ -159,7 +159,7 @@ mod tests {
         for character in ('\0'..='\u{17f}').filter(|character| !"/%".contains(*character)) {
             let name = format!("a{character}b");
             let value = format!("{name}/%2F");
-            let uri = parse(format_url!("/roles", "/{}/status?manager={}&force={}", name, value, true)).unwrap();
+            let uri = parse(format_url!("/roles/{}/status?manager={}&force={}", name, value, true)).unwrap();
             assert_eq!(decode_segment(uri.path()).split('/').collect::<Vec<_>>(), ["", "roles", &name, "status"]);
             let query: Vec<_> = uri.query().unwrap().split(['&', '=', '+', ';']).map(decode_segment).collect();
             assert_eq!(query, ["manager", &value, "force", "true"]);

@@ -8,7 +8,7 @@ use crate::auth::Decision;
 use crate::cache::Entry;
 use crate::kinds;
 use crate::request::ApiRequest;
-use crate::status::{Answer, StatusError};
+use crate::status::{Answer, ApiResult, StatusError};
 
 /// The right that is needed beside `delete`.
 const VERB: &str = "unsafe-delete-ignore-read-errors";
@@ -20,7 +20,7 @@ pub(super) fn is_asked(request: &ApiRequest<'_>) -> bool {
 }
 
 /// # Errors
-/// 403 without the right, 409 for an object that can be read.
+/// 403 without the right, 409 for an object that can be read, 503 while a KMS plugin is not healthy.
 pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> Answer {
     let resource = request.resource();
     let name = &request.target.name;
@@ -41,6 +41,7 @@ pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> Answer {
         return Err(StatusError::conflict(resource, name, &why));
     }
 
+    require_healthy_kms(request).await?;
     if !dry_run {
         let Written::Done { revision } = store.delete(stored.key, stored.mod_revision).await? else {
             return Err(StatusError::modified(resource, name));
@@ -49,4 +50,18 @@ pub(super) async fn delete(request: &ApiRequest<'_>, dry_run: bool) -> Answer {
         kinds::wait_applied(request, revision).await;
     }
     Ok(encode::success(request, StatusCode::OK, ""))
+}
+
+/// An intact object cannot be read either while its KMS plugin is down.
+async fn require_healthy_kms(request: &ApiRequest<'_>) -> ApiResult<()> {
+    let stores = &request.cluster.stores;
+    let Some(encryption) = stores.encryption.as_ref().filter(|_| stores.is_encrypted(&request.target.key())) else {
+        return Ok(());
+    };
+    if encryption.health().await.iter().all(|(_, health)| health.is_ok()) {
+        return Ok(());
+    }
+    let why = "the object may be intact, because a KMS plugin is not healthy: repair the plugin, or remove it from \
+               the encryption configuration";
+    Err(StatusError::unavailable(why.into()))
 }

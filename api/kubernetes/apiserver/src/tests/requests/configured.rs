@@ -59,6 +59,24 @@ async fn a_secret_whose_key_was_dropped_is_served_from_the_cache_and_not_deleted
 }
 
 #[tokio::test]
+async fn a_secret_is_not_deleted_as_unreadable_while_its_kms_plugin_is_down() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("encryption.yaml");
+    let endpoint = format!("unix://{}/absent.sock", folder.path().display());
+    let kms = json!({"apiVersion": "v2", "name": "vault", "endpoint": endpoint, "timeout": "100ms"});
+    let rule = json!({"resources": ["secrets"], "providers": [{"kms": kms}]});
+    std::fs::write(&file, document("EncryptionConfiguration", json!({"resources": [rule]}))).unwrap();
+    let config = Config { encryption: ConfigFile::read(&file, false).ok(), ..Config::without_controllers() };
+    let cluster = Cluster::with(config).await;
+    let key = "/registry/secrets/default/s";
+    cluster.store.put(key.into(), "k8s:enc:kms:v2:vault:sealed".into(), 0, 0).await.unwrap();
+
+    let options = json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true});
+    cluster.delete(&format!("{SECRETS}/s"), options).await.fails_with(503, "a KMS plugin is not healthy");
+    assert!(cluster.store.get(key.into()).await.unwrap().object.is_some());
+}
+
+#[tokio::test]
 async fn the_cache_of_an_idle_resource_advances_between_compactions() {
     let config = Config { compaction_interval: Duration::from_secs(1), ..Config::without_controllers() };
     let cluster = Cluster::with(config).await;

@@ -7,11 +7,15 @@ use kelson_objects::meta::ObjectMeta;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
+use crate::dotenv::{Variables, interpolate_env_file, raw_env_file};
 use crate::error::{ComposeError, Result};
 use crate::field::{Field, split_pair, texts};
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
 use crate::ports::{Port, add_ports};
-use crate::schema::{Device, EnvFile, Resource, Service};
+use crate::schema::{Device, EnvFile, Resource, Resources, Service};
+
+/// The period of `cpu_quota`, in microseconds.
+const DEFAULT_CPU_PERIOD: u64 = 100_000;
 
 /// Templates of Swarm whose value a pod knows, too.
 const TEMPLATES: &[(&str, &str)] = &[
@@ -21,9 +25,9 @@ const TEMPLATES: &[(&str, &str)] = &[
     ("{{.Task.ID}}", "metadata.uid"),
 ];
 
-/// A word as Kubernetes hands it on: `$(NAME)` would be a variable.
+/// A word as Kubernetes hands it on: `$(NAME)` would be a variable, and `$$` one dollar.
 fn literal(word: &str) -> String {
-    word.replace("$(", "$$(")
+    if word.contains("$$") { word.replace('$', "$$") } else { word.replace("$(", "$$(") }
 }
 
 impl Converter<'_> {
@@ -56,6 +60,11 @@ impl Converter<'_> {
         }
         if let Some(command) = service.command().present() {
             *container.args_mut() = command.words()?.iter().map(|word| literal(word)).collect();
+        }
+        // An empty entrypoint removes that of the image, whereas an empty command of a container keeps it.
+        if service.entrypoint().present().is_some() && container.command().is_empty() {
+            let arguments = std::mem::replace(container.args_mut(), json!([]).into());
+            *container.command_mut() = arguments;
         }
         if let Some(folder) = service.working_dir().present() {
             container.set_working_dir(folder.text()?);
@@ -92,8 +101,9 @@ impl Converter<'_> {
     }
 
     /// `env_file` first; `environment` wins.
-    fn environment(&self, service: &Service, container: &mut Container) -> Result<()> {
-        let mut pairs: Vec<(String, Option<String>)> = Vec::new();
+    pub fn variables(&self, service: &Service) -> Result<Variables> {
+        let own = service.environment().pairs()?;
+        let mut pairs = Variables::new();
         for file in service.env_file().items_or_one()?.into_iter().map(EnvFile) {
             let path = file.path().or(file.0.clone());
             let name = path.text()?;
@@ -102,13 +112,30 @@ impl Converter<'_> {
                 read => read.map_err(|error| path.error(format!("{name}: {error}")))?,
             };
             let text = kelson_common::text::decode(&content).map_err(|why| path.error(format!("{name}: {why}")))?;
-            pairs.extend(env_file(&text));
+            let lookup = |name: &str| {
+                let known = || pairs.iter().chain(&own).rfind(|(known, _)| known == name)?.1.clone();
+                (self.options.environment)(name).or_else(known)
+            };
+            let mut unset = Vec::new();
+            let read = match file.format().text_or("")? {
+                "" => interpolate_env_file(&text, &lookup, &mut unset),
+                "raw" => Ok(raw_env_file(&text)),
+                other => return Err(file.error(format!("unknown format {other:?}; use raw or leave it out"))),
+            };
+            pairs.extend(read.map_err(|error| path.error(format!("{name}: {error}")))?);
+            self.note_unset(&unset);
         }
-        pairs.extend(service.environment().pairs()?);
+        // A bare name also hides the value in a file.
+        pairs.retain(|(name, _)| !own.iter().any(|(known, value)| known == name && value.is_none()));
+        pairs.extend(own);
+        Ok(pairs)
+    }
 
-        for (name, value) in pairs {
+    fn environment(&self, service: &Service, container: &mut Container) -> Result<()> {
+        for (name, value) in self.variables(service)? {
             // A bare name takes the value of the caller, and is left out if there is none.
             let Some(value) = value.or_else(|| (self.options.environment)(&name)) else { continue };
+            let value = self.with_valid_host(service, &name, value);
             let template = TEMPLATES.iter().find(|(template, _)| *template == value);
             let variable = EnvVar::from(match template {
                 Some((_, field)) => json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}}),
@@ -129,6 +156,12 @@ impl Converter<'_> {
     /// `deploy.resources`, and the older keys of the service itself.
     fn resources(&self, service: &Service, container: &mut Container) -> Result<()> {
         let resources = service.deploy().resources();
+        resources.check_keys(Resources::KEYS)?;
+        if let Some(quota @ 1..) = service.cpu_quota().optional_number::<i32>()? {
+            let period = service.cpu_period().optional_number::<u64>()?.filter(|period| *period > 0);
+            let millis = (u64::from(quota.unsigned_abs()) * 1000).div_ceil(period.unwrap_or(DEFAULT_CPU_PERIOD));
+            container.resources_mut().limits_mut().insert("cpu", format!("{millis}m"));
+        }
         let limits = resources.limits();
         limits.check_keys(Resource::KEYS)?;
         for (name, amount) in amounts(&limits.cpus().or(service.cpus()), &limits.memory().or(service.mem_limit()))? {
@@ -145,6 +178,7 @@ impl Converter<'_> {
     }
 
     fn devices(&self, resource: &Resource, container: &mut Container) -> Result<()> {
+        self.note_ignored(resource, &["pids", "generic_resources"]);
         for device in resource.devices().items()?.into_iter().map(Device) {
             let count = device.count().text_or("1")?;
             if device.driver().text_or("nvidia") != Ok("nvidia") {
@@ -160,7 +194,7 @@ impl Converter<'_> {
     }
 
     fn security(&self, service: &Service, container: &mut Container, pod: &mut PodSpec) -> Result<()> {
-        self.confine(service, container)?;
+        self.confine(service, container, pod)?;
         if service.read_only().is_on()? {
             container.security_context_mut().set_read_only_root_filesystem(true);
         }
@@ -169,7 +203,7 @@ impl Converter<'_> {
         }
 
         let capabilities = |list: Field| {
-            let names = texts(&list.items()?)?;
+            let names: Vec<String> = texts(&list.items()?)?.iter().map(|name| name.to_ascii_uppercase()).collect();
             Ok::<_, ComposeError>(names.iter().map(|name| name.trim_start_matches("CAP_")).collect::<Json>().into())
         };
         if let Some(added) = service.cap_add().present() {
@@ -209,12 +243,16 @@ impl Converter<'_> {
         if service.network_mode().text() != Ok("none") {
             pod.set_host_network(self.is_host(&service.network_mode())?.then_some(true));
         }
+        if pod.host_network() {
+            pod.set_dns_policy("ClusterFirstWithHostNet");
+        }
         pod.set_host_pid(self.is_host(&service.pid())?.then_some(true));
         pod.set_host_ipc(self.is_host(&service.ipc())?.then_some(true));
 
         let hosts = service.extra_hosts();
-        let pair =
-            |text: &String| text.split_once(':').map_or_else(|| split_pair(text), |(a, b)| (a.into(), Some(b.into())));
+        let pair = |text: &String| {
+            text.split_once(['=', ':']).map_or_else(|| split_pair(text), |(a, b)| (a.into(), Some(b.into())))
+        };
         let pairs =
             if hosts.has_entries() { hosts.pairs()? } else { texts(&hosts.items()?)?.iter().map(pair).collect() };
         for (host, address) in pairs {
@@ -261,23 +299,6 @@ fn amounts(cpus: &Field, memory: &Field) -> Result<Vec<(&'static str, String)>> 
         amounts.push(("memory", quantity(memory.bytes()?)));
     }
     Ok(amounts)
-}
-
-/// Lines of an environment file: comments, `export`, and quotes around a value.
-pub fn env_file(text: &str) -> Vec<(String, Option<String>)> {
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let pair = |line: &str| {
-        let (name, value) = split_pair(line.strip_prefix("export ").unwrap_or(line));
-        let value = value.map(|value| {
-            let value = value.trim();
-            let quoted = ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.split_once(quote));
-            // A comment begins behind a space.
-            let unquoted = value.split(" #").next().unwrap_or_default().trim_end();
-            quoted.map_or(unquoted, |(inside, _)| inside).to_owned()
-        });
-        (name.trim().to_owned(), value)
-    };
-    lines.map(pair).collect()
 }
 
 /// `256Mi` where that is exact, else bytes.

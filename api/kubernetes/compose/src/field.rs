@@ -12,7 +12,7 @@ use crate::yaml::{Node, Value};
 const MAX_DURATION: Duration = Duration::from_secs(1_000_000_000);
 
 /// The value of a key that is absent.
-static ABSENT: Node = Node { line: 0, value: Value::Null };
+static ABSENT: Node = Node::new(0, Value::Null);
 
 /// A value and where it is: `services.web.ports[0]`. An absent one is null, and reads as an empty list or map.
 #[derive(Clone)]
@@ -29,6 +29,11 @@ impl<'n> Field<'n> {
     pub fn error(&self, why: impl std::fmt::Display) -> ComposeError {
         let colon = if self.path.is_empty() { "" } else { ": " };
         ComposeError { line: self.node.line, why: format!("{}{colon}{why}", self.path) }
+    }
+
+    /// The error for a restriction that Kubernetes does not have.
+    pub fn unenforceable(&self, setting: &str) -> ComposeError {
+        self.error(format!("{setting} cannot be enforced; remove it to run without it"))
     }
 
     /// The value of a key.

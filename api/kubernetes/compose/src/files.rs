@@ -4,18 +4,24 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kelson_objects::core::{ConfigMap, KeyToPath};
+use kelson_objects::Object;
+use kelson_objects::apps::Deployment;
+use kelson_objects::core::{ConfigMap, KeyToPath, PodSpec};
+use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::meta::ObjectMeta;
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::Result;
 use crate::field::Field;
-use crate::names::dns_label;
+use crate::names::{checksum, dns_label};
 use crate::schema::{Declaration, FileObject, FileReference};
 
 /// Largest content of a ConfigMap or Secret, in bytes.
 pub const MAX_FILE: usize = 1 << 20;
+
+/// Annotation of a pod template that changes with the files that it mounts.
+const CHECKSUM_ANNOTATION: &str = "kelson.dev/files-checksum";
 
 impl Converter<'_> {
     /// The objects of all `configs` or `secrets` of the file. The key in an object is the name of the entry.
@@ -27,9 +33,10 @@ impl Converter<'_> {
             if is_external(&field.external())? {
                 continue;
             }
+            self.note_ignored(&field, &["driver", "template_driver"]);
             let content = self.content(&field)?;
             let metadata = self.metadata(&object_name(&field, name)?, None);
-            objects.push(file_object(declarations.path == "secrets", metadata, name, &content));
+            objects.push(file_object(declarations.path == "secrets", metadata, &[(name.to_owned(), content)]));
         }
         Ok(objects)
     }
@@ -53,7 +60,7 @@ impl Converter<'_> {
     }
 
     /// The volume and the mount for each item in `list`, the `configs` or `secrets` of a service.
-    pub fn mounted_files(&self, list: &Field, declarations: &Field) -> Result<Vec<(Json, Json)>> {
+    pub fn mounted_files(&self, list: &Field, declarations: &Field, pod: &mut PodSpec) -> Result<Vec<(Json, Json)>> {
         let kind = &declarations.path;
         let mut mounted = Vec::new();
         for item in list.items()?.into_iter().map(FileReference) {
@@ -66,7 +73,16 @@ impl Converter<'_> {
             let target = item.target().text_or(source)?;
             let target = if target.starts_with('/') { target.to_owned() } else { format!("{folder}/{target}") };
             let mut items = KeyToPath::from(json!({"key": source, "path": "file"}));
-            items.set_mode(item.mode().present().map(|mode| octal(&mode)).transpose()?);
+            let file = FileObject(declared.clone()).file();
+            let is_executable = file.text().is_ok_and(|path| self.file_mode(path, &[]) & 0o100 != 0);
+            let mode = item.mode().present().map(|mode| octal(&mode)).transpose()?;
+            items.set_mode(mode.or(is_executable.then_some(0o555)));
+            // Files belong to root, so another owner needs the pod's group to read a private one.
+            let owner = item.gid().optional_number::<u32>()?.max(item.uid().optional_number()?);
+            if let Some(owner @ 1..) = owner.filter(|_| mode.is_some_and(|mode| mode & 0o004 == 0)) {
+                self.note_at(&item, "the file belongs to root, and is readable through the pod's fsGroup");
+                pod.security_context_mut().set_fs_group(owner);
+            }
 
             let object = object_name(&declared, source)?;
             // Names of volumes differ even if one file is mounted twice.
@@ -88,35 +104,23 @@ pub fn is_external(external: &Field) -> Result<bool> {
     Ok(external.has_entries() || external.is_on()?)
 }
 
-/// The name of the object: that of the entry, or the one that it gives itself.
-pub fn object_name(field: &Field, name: &str) -> Result<String> {
+/// The name of a volume, config or secret: its key, or the one that it gives itself.
+pub fn given_name<'n>(field: &Field<'n>, key: &'n str) -> Result<&'n str> {
     let declaration = Declaration(field.clone());
-    let given = declaration.external().name().or(declaration.name());
-    Ok(dns_label(given.text_or(name)?))
+    declaration.external().name().or(declaration.name()).text_or(key)
 }
 
-/// A ConfigMap or Secret with one key.
-pub fn file_object(is_secret: bool, metadata: ObjectMeta, key: &str, content: &[u8]) -> Json {
-    if !is_secret {
-        return config_map(metadata, &[(key.into(), content)]);
+/// The name of its object.
+pub fn object_name(field: &Field, key: &str) -> Result<String> {
+    given_name(field, key).map(dns_label)
+}
+
+/// A ConfigMap or Secret with these keys and contents.
+pub fn file_object(is_secret: bool, metadata: ObjectMeta, files: &[(String, Vec<u8>)]) -> Json {
+    if is_secret {
+        let data: Json = files.iter().map(|(key, content)| (key, BASE64_STANDARD.encode(content))).collect();
+        return json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque", "data": data});
     }
-    let data = json!({key: BASE64_STANDARD.encode(content)});
-    json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque", "data": data})
-}
-
-/// A ConfigMap with the files of a folder, and the items that give them their paths: a key cannot have a slash.
-pub fn folder_object(metadata: ObjectMeta, entries: &[(String, Vec<u8>)]) -> (Json, Vec<Json>) {
-    let mut files = Vec::new();
-    let mut items = Vec::new();
-    for (at, (path, content)) in entries.iter().enumerate() {
-        let key = format!("file{at}");
-        items.push(json!({"key": key, "path": path}));
-        files.push((key, content.as_slice()));
-    }
-    (config_map(metadata, &files), items)
-}
-
-fn config_map(metadata: ObjectMeta, files: &[(String, &[u8])]) -> Json {
     let mut object = ConfigMap::from(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
     for (key, content) in files {
         match std::str::from_utf8(content) {
@@ -125,6 +129,24 @@ fn config_map(metadata: ObjectMeta, files: &[(String, &[u8])]) -> Json {
         }
     }
     object.into()
+}
+
+/// Makes a changed file among `objects` replace the pods that mount it. The kubelet never updates a `subPath` mount.
+pub fn add_checksums(workloads: &mut [Json], objects: &[Json]) {
+    for workload in workloads.iter_mut().map(Deployment::of_mut) {
+        let volumes = workload.spec().template().spec().volumes();
+        let mounted = PartialObjectMetadata::of_slice(objects).iter().filter(|object| {
+            volumes.iter().any(|volume| {
+                let sources = [("ConfigMap", volume.config_map().name()), ("Secret", volume.secret().secret_name())];
+                sources.contains(&(object.kind(), object.metadata().name()))
+            })
+        });
+        let content: String = mounted.map(|object| object.json().to_string()).collect();
+        if !content.is_empty() {
+            let metadata = workload.spec_mut().template_mut().metadata_mut();
+            metadata.annotations_mut().insert(CHECKSUM_ANNOTATION, checksum(content.as_bytes()));
+        }
+    }
 }
 
 /// File modes are octal, with or without a leading 0.

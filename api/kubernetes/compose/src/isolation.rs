@@ -1,14 +1,12 @@
 //! Options that confine a service: its user, `security_opt`, its runtime, and the networks that separate it from
 //! others. Each has an equivalent or stops the conversion.
 
-use kelson_objects::core::Container;
+use kelson_objects::core::{Container, PodSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::Result;
-use crate::field::Field;
 use crate::names::{SERVICE_LABEL, STACK_LABEL, dns_label};
-use crate::network::network_names;
 use crate::ports::{Port, PortKind};
 use crate::schema::Service;
 
@@ -18,7 +16,7 @@ const SANDBOXES: [(&str, &[&str]); 3] =
 
 impl Converter<'_> {
     /// Sets the user and the security options of a container.
-    pub fn confine(&self, service: &Service, container: &mut Container) -> Result<()> {
+    pub fn confine(&self, service: &Service, container: &mut Container, pod: &mut PodSpec) -> Result<()> {
         let field = service.user();
         let unknown = |name: &str| field.error(format!("Kubernetes takes no names; write the number of {name}"));
         let id = |name: &str| if name == "root" { Ok(0) } else { name.parse::<u32>().map_err(|_| unknown(name)) };
@@ -31,12 +29,15 @@ impl Converter<'_> {
             container.security_context_mut().set_run_as_group(id(group)?);
         }
 
+        // Docker filters system calls by default, and Kubernetes does not.
+        pod.security_context_mut().seccomp_profile_mut().set_type("RuntimeDefault");
         for option in service.security_opt().items()? {
             let text = option.text()?;
             match text.split_once([':', '=']).unwrap_or((text, "true")) {
                 ("no-new-privileges", "true") if service.privileged().is_on()? => {
                     return Err(option.error("Kubernetes cannot combine it with privileged; remove one of them"));
                 }
+                ("seccomp", "unconfined") => pod.security_context_mut().seccomp_profile_mut().set_type("Unconfined"),
                 ("apparmor", "docker-default") => {
                     container.security_context_mut().app_armor_profile_mut().set_type("RuntimeDefault");
                 }
@@ -44,15 +45,20 @@ impl Converter<'_> {
                 ("no-new-privileges", "false") | (_, "unconfined") | ("label", "disable") => {
                     self.note_at(&option, "has no equivalent");
                 }
-                _ => return Err(option.error(format!("{text} cannot be enforced; remove it to run without it"))),
+                _ => return Err(option.unenforceable(text)),
             }
         }
 
+        // Such a service is often meant to reach the outside only through a VPN.
+        let mode = service.network_mode().text_or("")?;
+        if mode.starts_with("service:") || mode.starts_with("container:") {
+            return Err(service.network_mode().unenforceable(mode));
+        }
         for (key, plain) in SANDBOXES {
             let field = service.member(key);
             let text = field.text_or("")?;
             if !text.is_empty() && !plain.contains(&text) {
-                return Err(field.error("cannot be enforced; remove it to run without it"));
+                return Err(field.unenforceable(text));
             }
         }
         Ok(())
@@ -83,12 +89,10 @@ impl Converter<'_> {
 
     /// The services of the stack that share no network with this one.
     fn strangers(&self, service: &Service) -> Result<Vec<String>> {
-        let own = network_names(service)?;
+        let own = service.network_names()?;
         let mut strangers = Vec::new();
-        for (name, written) in self.top.services().entries()? {
-            let node = self.extended(&written, 0)?;
-            let other = Service(Field::new(&node, written.path));
-            if !network_names(&other)?.iter().any(|network| own.contains(network)) {
+        for (name, other) in self.all_services()? {
+            if !other.network_names()?.iter().any(|network| own.contains(network)) {
                 strangers.push(dns_label(name));
             }
         }

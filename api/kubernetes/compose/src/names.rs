@@ -1,5 +1,7 @@
 //! Names and labels of the generated objects.
 
+use sha2::{Digest, Sha256};
+
 /// Label of every object, with the name of its stack.
 pub const STACK_LABEL: &str = "app.kubernetes.io/part-of";
 /// Label of a service's objects and pods, with its name.
@@ -14,4 +16,9 @@ pub fn dns_label(name: &str) -> String {
         lower.chars().map(|letter| if letter.is_ascii_alphanumeric() { letter } else { '-' }).collect();
     let short: String = replaced.trim_matches('-').chars().take(63).collect();
     short.trim_end_matches('-').to_owned()
+}
+
+/// SHA-256 in hexadecimal digits.
+pub fn checksum(content: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(content))
 }

@@ -1,30 +1,21 @@
 //! How a service is reached: by its name inside the stack, and from outside.
 
+use std::collections::BTreeSet;
+
 use kelson_objects::core::{ServicePort, ServiceSpec};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
 use crate::error::Result;
-use crate::field::texts;
 use crate::files::is_external;
 use crate::names::{SERVICE_LABEL, dns_label};
 use crate::ports::{Port, PortKind};
-use crate::schema::{Network, Service, ServiceNetwork};
-
-/// The networks of a service; `default` if it names none.
-pub fn network_names(service: &Service) -> Result<Vec<String>> {
-    let networks = service.networks();
-    let names = match networks.has_entries() {
-        true => networks.entries()?.into_iter().map(|(name, _)| name.to_owned()).collect(),
-        false => texts(&networks.items()?)?,
-    };
-    Ok(if names.is_empty() { vec!["default".into()] } else { names })
-}
+use crate::schema::{Network, Service};
 
 impl Converter<'_> {
     /// The Services of a service. The first has its name and no address of its own, so that the name leads to the pods
     /// and every port works, declared or not. Published ports have a second one.
-    pub fn services(&self, name: &str, service: &Service, ports: &[Port]) -> Result<Vec<Json>> {
+    pub fn services(&self, name: &str, ports: &[Port]) -> Vec<Json> {
         let selector = json!({SERVICE_LABEL: name});
         let mut spec = ServiceSpec::from(json!({"clusterIP": "None", "selector": selector}));
         for port in ports {
@@ -39,7 +30,9 @@ impl Converter<'_> {
             json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec})
         };
         let mut services = vec![headless(name)];
-        services.extend(self.aliases(service)?.iter().filter(|alias| *alias != name).map(|alias| headless(alias)));
+        let hosts = self.hosts.iter().filter(|(_, service)| *service == name);
+        let aliases: BTreeSet<String> = hosts.map(|(host, _)| dns_label(host)).collect();
+        services.extend(aliases.iter().filter(|alias| *alias != name).map(|alias| headless(alias)));
 
         let mut published: Vec<Json> = Vec::new();
         for port in ports.iter().filter(|port| port.kind == PortKind::Ingress) {
@@ -56,33 +49,16 @@ impl Converter<'_> {
             let spec = json!({"type": "LoadBalancer", "selector": selector, "ports": published});
             services.push(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
         }
-        Ok(services)
-    }
-
-    /// Further names of a service in its networks.
-    fn aliases(&self, service: &Service) -> Result<Vec<String>> {
-        let mut names = Vec::new();
-        if !service.networks().has_entries() {
-            return Ok(names);
-        }
-        for (_, network) in service.networks().entries()? {
-            let network = ServiceNetwork(network);
-            for alias in network.aliases().items()? {
-                names.push(dns_label(alias.text()?));
-            }
-            if let Some(address) = network.ipv4_address().or(network.ipv6_address()).present() {
-                self.note_at(&address, "pods get their addresses from the cluster");
-            }
-        }
-        names.sort();
-        names.dedup();
-        Ok(names)
+        services
     }
 
     /// Checks a service's networks. Returns a policy if all of them are cut off from the outside.
     pub fn policy(&self, name: &str, service: &Service) -> Result<Option<Json>> {
-        let Some(networks) = service.networks().present() else { return Ok(None) };
-        let names = network_names(service)?;
+        if service.network_mode().present().is_some() && service.networks().node.is_null() {
+            return Ok(None);
+        }
+        let networks = service.networks();
+        let names = service.network_names()?;
         let mut internal = 0;
         for network in &names {
             let Some(declared) = self.top.networks().entry(network).map(Network) else {
@@ -92,6 +68,15 @@ impl Converter<'_> {
                 return Err(networks.error(format!("{network} is not declared below networks")));
             };
             declared.check_keys(Network::KEYS)?;
+            for (option, value) in declared.driver_opts().entries()? {
+                let is_off = value.present().is_some() && value.is_on() == Ok(false);
+                match option.trim_start_matches("com.docker.network.bridge.") {
+                    "encrypted" if !is_off => return Err(value.unenforceable("encryption")),
+                    "enable_icc" | "enable_ip_masquerade" if is_off => return Err(value.unenforceable("the option")),
+                    "host_binding_ipv4" => {}
+                    _ => self.note_at(&value, "has no equivalent"),
+                }
+            }
             if is_external(&declared.external())? {
                 let text = "services of other stacks are reached as SERVICE.STACK, without a common network";
                 self.note_at(&declared, text);
@@ -113,6 +98,7 @@ impl Converter<'_> {
 
     /// A NetworkPolicy that belongs to a service.
     pub fn network_policy(&self, name: &str, service: &str, spec: Json) -> Json {
+        self.note(0, "networks isolate services only in a cluster that enforces NetworkPolicies");
         let metadata = self.metadata(name, Some(service));
         json!({"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec})
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use crate::converter::Converter;
 use crate::error::Result;
 use crate::field::Field;
-use crate::schema::{Service, ServicePort};
+use crate::schema::{Network, Service, ServicePort};
 
 /// Most ports of one range.
 const MAX_RANGE: u16 = 1000;
@@ -42,9 +42,15 @@ impl Port {
 impl Converter<'_> {
     /// All ports that a service declares.
     pub fn ports(&self, service: &Service) -> Result<Vec<Port>> {
+        let mut default_address = "";
+        for network in service.network_names()? {
+            let options = Network(self.top.networks().member(&network)).driver_opts();
+            default_address = options.member("com.docker.network.bridge.host_binding_ipv4").text_or(default_address)?;
+        }
         let mut ports = Vec::new();
         for item in service.ports().items()? {
             let (address, found) = if item.has_entries() { long(&ServicePort(item.clone()))? } else { short(&item)? };
+            let address = if address.is_empty() { default_address } else { address };
             if ["", "0.0.0.0", "::", "[::]"].contains(&address) {
                 ports.extend(found);
                 continue;

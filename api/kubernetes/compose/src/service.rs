@@ -4,13 +4,11 @@ use serde_json::Value as Json;
 
 use crate::converter::Converter;
 use crate::error::Result;
-use crate::field::Field;
 use crate::schema::Service;
 
 /// Keys without an equivalent, with the reason.
 const UNMAPPED: &[(&str, &str)] = &[
     ("build", "images are not built here; the one named in image is used"),
-    ("container_name", "pods get their own names; other services use the service's name"),
     ("links", "services find each other by their names"),
     ("external_links", "services of other stacks are reached as SERVICE.STACK"),
     ("logging", "the cluster collects the logs of all containers"),
@@ -36,8 +34,6 @@ const UNMAPPED: &[(&str, &str)] = &[
     ("mem_swappiness", "has no equivalent"),
     ("memswap_limit", "has no equivalent"),
     ("cpu_shares", "ask for CPUs below deploy.resources.reservations"),
-    ("cpu_quota", "limit CPUs below deploy.resources.limits"),
-    ("cpu_period", "limit CPUs below deploy.resources.limits"),
     ("cpu_percent", "limit CPUs below deploy.resources.limits"),
     ("cpu_count", "limit CPUs below deploy.resources.limits"),
     ("cpuset", "has no equivalent"),
@@ -56,9 +52,7 @@ const UNMAPPED: &[(&str, &str)] = &[
 
 impl Converter<'_> {
     /// The objects of a service: those that can be created first, then its workload and what belongs to that.
-    pub fn service(&self, name: &str, written: Field) -> Result<(Vec<Json>, Vec<Json>)> {
-        let node = self.extended(&written, 0)?;
-        let service = Service(Field::new(&node, written.path));
+    pub fn service(&self, name: &str, service: &Service) -> Result<(Vec<Json>, Vec<Json>)> {
         let known: Vec<&str> = Service::KEYS.iter().copied().chain(UNMAPPED.iter().map(|(key, _)| *key)).collect();
         service.check_keys(&known)?;
 
@@ -67,22 +61,21 @@ impl Converter<'_> {
                 self.note_at(&field, reason);
             }
         }
-        if !service.profiles().items().is_ok_and(|profiles| profiles.is_empty()) {
-            self.note_at(&service.profiles(), "the service is left out: it starts only with its profile");
-            return Ok((Vec::new(), Vec::new()));
-        }
+        self.note_ignored(service, &["dns_opt"]);
         let depends = service.depends_on();
         if depends.has_entries() {
             self.note_at(&depends, "all services start at once; a service that needs another one has to try again");
         }
 
-        let ports = self.ports(&service)?;
-        let (pod, mut before) = self.pod(name, &service, &ports)?;
-        before.extend(self.services(name, &service, &ports)?);
-        let mut after = vec![self.workload(name, &service, pod)?];
-        after.extend(self.ingress(name, &service, &ports)?);
-        after.extend(self.policy(name, &service)?);
-        after.extend(self.separation(name, &service, &ports)?);
+        let mut ports = self.ports(service)?;
+        let ingresses = self.ingresses(name, service, &mut ports)?;
+        let (pod, mut before) = self.pod(name, service, &ports)?;
+        // No pod starts before the policies that isolate it.
+        before.extend(self.policy(name, service)?);
+        before.extend(self.separation(name, service, &ports)?);
+        before.extend(self.services(name, &ports));
+        let mut after = vec![self.workload(name, service, pod)?];
+        after.extend(ingresses);
         Ok((before, after))
     }
 }

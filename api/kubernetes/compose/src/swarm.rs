@@ -53,9 +53,14 @@ sections! {
     HealthConfig {
         test = "Test", interval = "Interval", timeout = "Timeout", start_period = "StartPeriod", retries = "Retries",
     }
-    Mount { kind = "Type", source = "Source", target = "Target", read_only = "ReadOnly" }
+    Mount {
+        kind = "Type", source = "Source", target = "Target", read_only = "ReadOnly",
+        volume = "VolumeOptions": VolumeOptions, tmpfs = "TmpfsOptions": TmpfsOptions,
+    }
+    VolumeOptions { subpath = "Subpath" }
+    TmpfsOptions { size = "SizeBytes" }
     FileReference { config_name = "ConfigName", secret_name = "SecretName", file = "File": FileTarget }
-    FileTarget { name = "Name" }
+    FileTarget { name = "Name", mode = "Mode", uid = "UID", gid = "GID" }
 }
 
 /// The Compose file of a stack.
@@ -162,13 +167,13 @@ fn convert(spec: &ServiceSpec, stack: &str, file: &mut StackFile) -> Json {
     for config in items(container.configs()).iter().map(FileReference) {
         let name = config.config_name().as_str().unwrap_or_default();
         file.configs_mut().insert(name, json!({"external": true}));
-        configs.push(json!({"source": name, "target": config.file().name()}));
+        configs.push(file_reference(name, &config.file()));
     }
     let mut secrets = Vec::new();
     for secret in items(container.secrets()).iter().map(FileReference) {
         let name = secret.secret_name().as_str().unwrap_or_default();
         file.secrets_mut().insert(name, json!({"external": true}));
-        secrets.push(json!({"source": name, "target": secret.file().name()}));
+        secrets.push(file_reference(name, &secret.file()));
     }
 
     let volumes: Json = items(container.mounts()).iter().map(|item| mount(&Mount(item), stack, file)).collect();
@@ -198,6 +203,13 @@ fn convert(spec: &ServiceSpec, stack: &str, file: &mut StackFile) -> Json {
     with_present(service, optional)
 }
 
+fn file_reference(source: &str, file: &FileTarget) -> Json {
+    let mode = positive(file.mode()).map(|mode| format!("0{mode:o}"));
+    let id = |id: &Json| id.as_str()?.parse::<u32>().ok();
+    let optional = json!({"mode": mode, "uid": id(file.uid()), "gid": id(file.gid())});
+    with_present(json!({"source": source, "target": file.name()}), optional)
+}
+
 fn healthcheck(check: &HealthConfig) -> Option<Json> {
     let test = check.test().as_array().filter(|test| !test.is_empty())?;
     Some(json!({
@@ -214,7 +226,12 @@ fn mount(mount: &Mount, stack: &str, file: &mut StackFile) -> Json {
         file.volumes_mut().insert(source, json!({}));
     }
     let source = Some(source).filter(|source| !source.is_empty());
-    json!({"type": kind, "source": source, "target": mount.target(), "read_only": mount.read_only()})
+    let options = json!({
+        "volume": sparse(json!({"subpath": mount.volume().subpath()})),
+        "tmpfs": sparse(json!({"size": positive(mount.tmpfs().size())})),
+    });
+    let mount = json!({"type": kind, "source": source, "target": mount.target(), "read_only": mount.read_only()});
+    with_present(mount, options)
 }
 
 fn deploy(spec: &ServiceSpec) -> Json {

@@ -174,6 +174,7 @@ fn variables_have_all_forms() {
         ("${MISSING:-${HOST_ONLY}}", "from caller"),
         ("${HOST_ONLY:+set}${MISSING+set}", "set"),
         ("a$$b", "a$b"),
+        ("^/(.*)$ $1", "^/(.*)$ $1"),
         ("$$(id)", "$$(id)"),
     ] {
         assert_eq!(value(text), wanted, "{text}");
@@ -181,7 +182,6 @@ fn variables_have_all_forms() {
     assert!(stack(&service("command: $MISSING")).has_note("the variable MISSING is not set"));
     for (text, wanted) in [
         ("${MISSING:?name it}", "line 4: the variable MISSING is needed: name it"),
-        ("$(date)", "write $$ for a real dollar"),
         ("${A", "${ without }"),
         ("${A!b}", "has an unknown form"),
     ] {
@@ -251,7 +251,7 @@ fn mistakes_are_named_with_line_and_path() {
         (service("\tports: []"), "line 4: the line is indented with a tab"),
         (service("ports: ['80:x']"), "line 4: services.web.ports[0]: \"x\" is no port"),
         (service("volumes: ['data:/x']"), "data is not declared below volumes"),
-        (service("volumes: ['./src:/x']"), "./src is on this machine, not on the nodes"),
+        (service("volumes: ['~/src:/x']"), "~/src is on this machine, not on the nodes"),
         (service("networks: [front]"), "front is not declared below networks"),
         (service("image: b"), "line 4: the key image is there twice"),
         (service("deploy: {replicas: many}"), "services.web.deploy.replicas: \"many\" is no number"),
@@ -419,5 +419,8 @@ fn a_small_folder_becomes_a_config_map_with_its_paths() {
     let of_kind = |kind: &str| stack.objects.iter().find(|object| object["kind"] == kind).unwrap();
     assert_eq!(of_kind("ConfigMap")["data"]["file1"], "a = 1");
     let volume = &of_kind("Deployment")["spec"]["template"]["spec"]["volumes"][0];
-    assert_eq!(volume["configMap"]["items"][1], serde_json::json!({"key": "file1", "path": "more/b.conf"}));
+    assert_eq!(
+        volume["configMap"]["items"][1],
+        serde_json::json!({"key": "file1", "path": "more/b.conf", "mode": 0o644})
+    );
 }

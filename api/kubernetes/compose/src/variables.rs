@@ -25,7 +25,8 @@ pub fn fill(node: &mut Node, environment: Environment, unset: &mut Vec<String>) 
     }
 }
 
-fn expand(text: &str, environment: Environment, unset: &mut Vec<String>, depth: usize) -> Result<String, String> {
+/// Interpolates one value. `depth` counts the defaults that it is inside of.
+pub fn expand(text: &str, environment: Environment, unset: &mut Vec<String>, depth: usize) -> Result<String, String> {
     if depth > MAX_DEPTH {
         return Err(format!("more than {MAX_DEPTH} levels of defaults"));
     }
@@ -38,13 +39,14 @@ fn expand(text: &str, environment: Environment, unset: &mut Vec<String>, depth: 
             expanded.push('$');
             rest = after;
         } else if let Some(after) = rest.strip_prefix('{') {
-            let end = closing(after).ok_or_else(|| format!("${{ without }} in {text:?}"))?;
+            let end = closing(after).ok_or("${ without }; write $$ for a literal dollar")?;
             expanded += &braced(&after[..end], environment, unset, depth)?;
             rest = &after[end + 1..];
         } else {
             let length = rest.find(|letter: char| !is_name(letter)).unwrap_or(rest.len());
             if length == 0 || rest.starts_with(|letter: char| letter.is_ascii_digit()) {
-                return Err(format!("a $ in {text:?} that begins no variable; write $$ for a real dollar"));
+                expanded.push('$');
+                continue;
             }
             expanded += &value(&rest[..length], environment, unset);
             rest = &rest[length..];

@@ -9,8 +9,8 @@ use serde_json::{Value as Json, json};
 use crate::converter::Converter;
 use crate::error::Result;
 use crate::field::Field;
-use crate::names::SERVICE_LABEL;
-use crate::schema::{Deploy, Placement, RestartPolicy, Service, UpdateConfig};
+use crate::names::{SERVICE_LABEL, dns_label};
+use crate::schema::{Dependency, Deploy, Placement, RestartPolicy, Service, UpdateConfig};
 
 /// Label of the nodes that stand for a Swarm's managers.
 const SYSTEM_POOL: (&str, &str) = ("kubernetes.azure.com/mode", "system");
@@ -19,7 +19,7 @@ impl Converter<'_> {
     pub fn workload(&self, name: &str, service: &Service, mut pod: PodTemplateSpec) -> Result<Json> {
         let deploy = service.deploy();
         deploy.check_keys(Deploy::KEYS)?;
-        let mode = deploy.mode().text_or("replicated")?;
+        let mode = deploy.mode().text_or(if self.must_complete(name)? { "replicated-job" } else { "replicated" })?;
         let replicas = deploy.replicas().or(service.scale()).optional_number::<u32>()?.unwrap_or(1);
         self.placement(name, &deploy.placement(), pod.spec_mut())?;
         let mut metadata = self.metadata(name, Some(name));
@@ -47,6 +47,16 @@ impl Converter<'_> {
         // All three kinds have the template at the same place.
         *DeploymentSpec::of_mut(&mut spec).template_mut() = pod;
         Ok(json!({"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec}))
+    }
+
+    /// Whether another service expects this one to run to completion, as a migration does.
+    fn must_complete(&self, name: &str) -> Result<bool> {
+        let services = self.all_services()?;
+        let mut all = services.iter().flat_map(|(_, service)| service.depends_on().entries().unwrap_or_default());
+        Ok(all.any(|(needed, dependency)| {
+            dns_label(needed) == name
+                && Dependency(dependency).condition().text() == Ok("service_completed_successfully")
+        }))
     }
 
     /// How many pods change at once. Without a rule, a service with a claim stops the old pod first: a volume belongs
@@ -167,10 +177,7 @@ impl Converter<'_> {
             }
             key => match key.strip_prefix("node.labels.").or_else(|| key.strip_prefix("engine.labels.")) {
                 Some(label) => (label, value),
-                None => {
-                    self.note_at(field, format!("left out: {key} has no equivalent"));
-                    return Ok(None);
-                }
+                None => return Err(field.error(format!("{key} cannot be enforced; use node.hostname or node.labels"))),
             },
         };
         Ok(Some(json!({"key": key, "operator": if is_equal { "In" } else { "NotIn" }, "values": [value]})))

@@ -1,7 +1,9 @@
 //! YAML with line numbers, as Compose files use it: anchors, merge keys, quoted and plain scalars.
 
+use std::collections::HashMap;
+
 use kelson_common::text::decode;
-use kelson_common::yaml::{self, MAX_VALUES, YamlError, YamlErrorKind, YamlNode, YamlValue};
+use kelson_common::yaml::{self, EventData, MAX_VALUES, YamlError, YamlErrorKind, YamlNode, YamlValue};
 
 use crate::error::{ComposeError, Result};
 
@@ -13,6 +15,14 @@ const MAX_DEPTH: usize = 64;
 pub struct Node {
     pub line: usize,
     pub value: Value,
+    pub tag: Option<MergeTag>,
+}
+
+/// A tag that changes how a value is merged with that of an earlier file.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum MergeTag {
+    Reset,
+    Override,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -28,7 +38,22 @@ pub enum Value {
     Map(Vec<(String, Node)>),
 }
 
+impl Value {
+    pub fn text(text: String) -> Value {
+        Value::Scalar { text, is_plain: false }
+    }
+}
+
 impl Node {
+    pub const fn new(line: usize, value: Value) -> Node {
+        Node { line, value, tag: None }
+    }
+
+    pub fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
+        let Value::Map(entries) = &mut self.value else { return None };
+        entries.iter_mut().find(|(name, _)| name == key).map(|(_, value)| value)
+    }
+
     /// The value of a key.
     pub fn get(&self, key: &str) -> Option<&Node> {
         self.entries().iter().find(|(name, _)| name == key).map(|(_, value)| value)
@@ -56,14 +81,27 @@ impl Node {
                 Value::Map(fields.iter().map(|(name, field)| (name.clone(), Node::from_json(field))).collect())
             }
         };
-        Node { line: 0, value }
+        Node::new(0, value)
     }
 }
 
-/// Reads the first document.
-pub fn parse(content: &[u8]) -> Result<Node> {
-    let text = decode(content).map_err(|error| ComposeError { line: 0, why: error.to_string() })?;
-    resolve(yaml::parse(&text, MAX_DEPTH).map_err(|error| explain(error, &text))?)
+/// Reads the first document. Its lines are numbered from `lines_before + 1`.
+pub fn parse(content: &[u8], lines_before: usize) -> Result<Node> {
+    let shift = |error: ComposeError| match lines_before {
+        0 => error,
+        _ => ComposeError { line: lines_before + error.line.max(1), ..error },
+    };
+    let text = decode(content).map_err(|error| shift(ComposeError { line: 0, why: error.to_string() }))?;
+    let tree = yaml::parse(&text, MAX_DEPTH).map_err(|error| shift(explain(error, &text)))?;
+    let mut events = yaml::events(text.as_bytes()).flatten().map(|event| event.data);
+    resolve(tree, &mut Reader { events: &mut events, anchors: HashMap::new(), lines_before })
+}
+
+/// The tree has no tags for lists and maps, so the events of the text are read along with it.
+struct Reader<'r> {
+    events: &'r mut dyn Iterator<Item = EventData>,
+    anchors: HashMap<String, Node>,
+    lines_before: usize,
 }
 
 /// Words an error of the parser for the author of the file.
@@ -96,26 +134,52 @@ fn common_mistake(text: &str, line: usize) -> Option<&'static str> {
 }
 
 /// Applies the rules of Compose for nulls, keys and merges. The parser bounds the depth of the recursion.
-fn resolve(node: YamlNode) -> Result<Node> {
+fn resolve(node: YamlNode, reader: &mut Reader) -> Result<Node> {
+    let line = reader.lines_before + node.line;
+    let (anchor, tag) = loop {
+        match reader.events.next() {
+            Some(EventData::Alias { anchor }) => {
+                let unknown = || ComposeError { line, why: format!("there is no anchor &{anchor} above this line") };
+                return reader.anchors.get(&anchor).cloned().ok_or_else(unknown);
+            }
+            Some(
+                EventData::Scalar { anchor, tag, .. }
+                | EventData::SequenceStart { anchor, tag, .. }
+                | EventData::MappingStart { anchor, tag, .. },
+            ) => break (anchor, tag),
+            Some(_) => {}
+            None => break (None, None),
+        }
+    };
+    let tag = match tag.as_deref() {
+        Some("!reset") => Some(MergeTag::Reset),
+        Some("!override") => Some(MergeTag::Override),
+        _ => None,
+    };
+
     let value = match node.value {
         YamlValue::Scalar(scalar) => {
             let is_plain = scalar.is_plain && scalar.tag.is_none();
             let is_null = is_plain && matches!(scalar.text.as_str(), "" | "~" | "null" | "Null" | "NULL");
             if is_null { Value::Null } else { Value::Scalar { text: scalar.text, is_plain } }
         }
-        YamlValue::List(items) => Value::List(items.into_iter().map(resolve).collect::<Result<_, _>>()?),
-        YamlValue::Map(pairs) => resolve_map(pairs)?,
+        YamlValue::List(items) => {
+            Value::List(items.into_iter().map(|item| resolve(item, reader)).collect::<Result<_, _>>()?)
+        }
+        YamlValue::Map(pairs) => resolve_map(pairs, reader)?,
     };
-    Ok(Node { line: node.line, value })
+    let node = Node { line, value, tag };
+    reader.anchors.extend(anchor.map(|anchor| (anchor, node.clone())));
+    Ok(node)
 }
 
 /// Keys of the map itself win over merged ones, and of several merges the first.
-fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>) -> Result<Value> {
+fn resolve_map(pairs: Vec<(YamlNode, YamlNode)>, reader: &mut Reader) -> Result<Value> {
     let mut entries: Vec<(String, Node)> = Vec::new();
     let mut merged: Vec<(String, Node)> = Vec::new();
     for (key, value) in pairs {
-        let key = resolve(key)?;
-        let value = resolve(value)?;
+        let key = resolve(key, reader)?;
+        let value = resolve(value, reader)?;
         match key.value {
             Value::Scalar { text, is_plain: true } if text == "<<" => merge(&mut merged, value)?,
             Value::Scalar { text, .. } if entries.iter().any(|(known, _)| *known == text) => {

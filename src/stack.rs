@@ -1,15 +1,17 @@
 //! `kelson stack`: Compose files and the services of a Swarm on any Kubernetes cluster, with the commands of `docker
 //! stack`.
 
-use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
 use kelson_commands::stack::apply;
 use kelson_commands::stack::show::{self, Listing};
-use kelson_commands::stack::source::{default_name, files_in, has_system_nodes, inside, inspect};
-use kelson_compose::{self as compose, ComposeError, Options, dns_label};
+use kelson_commands::stack::source::{
+    cluster_context, default_name, files_in, has_system_nodes, inside, inspect, read_variables,
+};
+use kelson_compose::{self as compose, ConversionContext, Options, Source, dns_label};
 use kelson_kubectl::input::read;
 use kelson_wire::kube::Client;
 
@@ -43,10 +45,13 @@ enum StackCommand {
         #[command(flatten)]
         format: Format,
     },
-    /// Remove stacks with their volumes.
+    /// Remove stacks. Volumes and external objects stay.
     Rm {
         #[arg(required = true)]
         stacks: Vec<String>,
+        /// Also delete the volumes that the stacks created, with their data.
+        #[arg(long)]
+        volumes: bool,
     },
     /// Take over the services of a running Swarm, each stack as one here.
     Import(Import),
@@ -75,12 +80,13 @@ struct Creation {
 
 #[derive(Args)]
 struct Deploy {
-    /// The Compose file, - for standard input.
-    #[arg(short = 'c', long, value_name = "FILE")]
-    compose_file: PathBuf,
-    /// File with variables for the Compose file [default: .env beside it]. The environment wins.
+    /// The Compose file, - for standard input. Repeat it to merge files; later ones override earlier ones.
+    #[arg(short = 'c', long, value_name = "FILE", required = true)]
+    compose_file: Vec<PathBuf>,
+    /// File with variables for the Compose files; can be repeated [default: .env beside the first]. The environment
+    /// wins.
     #[arg(long, value_name = "FILE")]
-    env_file: Option<PathBuf>,
+    env_file: Vec<PathBuf>,
     #[command(flatten)]
     creation: Creation,
     /// Name of the stack [default: the name in the file, or that of its folder].
@@ -106,23 +112,22 @@ struct Import {
 pub async fn run(options: Stack) -> Result<()> {
     let connect = || options.client.connect("kelson-stack").map(|(client, _)| client);
     match options.command {
-        StackCommand::Deploy(deploy) => {
-            let content = read(&deploy.compose_file)?;
-            let base = deploy.compose_file.parent().unwrap_or(Path::new("")).to_owned();
-            let beside = Some(base.join(".env")).filter(|file| file.is_file());
-            let variables = match deploy.env_file.as_ref().or(beside.as_ref()) {
-                Some(file) => compose::env_file(&String::from_utf8(read(file)?)?),
-                None => Vec::new(),
-            };
-            let variables: BTreeMap<String, Option<String>> = variables.into_iter().collect();
-            let environment = |name: &str| std::env::var(name).ok().or_else(|| variables.get(name).cloned().flatten());
-            let name = match deploy.stack {
+        StackCommand::Deploy(mut deploy) => {
+            let files = deploy.compose_file.iter().map(|file| Ok((file.display().to_string(), read(file)?)));
+            let files: Vec<(String, Vec<u8>)> = files.collect::<Result<_>>()?;
+            let first = &deploy.compose_file[0];
+            let base = first.parent().unwrap_or(Path::new(""));
+            if deploy.env_file.is_empty() {
+                deploy.env_file.extend(Some(base.join(".env")).filter(|file| file.is_file()));
+            }
+            let name = match deploy.stack.or_else(|| files.iter().rev().find_map(|(_, text)| compose::name(text))) {
                 Some(name) => name,
-                None => default_name(&content, &deploy.compose_file)?,
+                None => default_name(&files[0].1, first)?,
             };
-            let file = deploy.compose_file.display().to_string();
-            let convert = |options: &Options| compose::convert(&content, options);
-            create(&connect, &name, &deploy.creation, &environment, &base, &file, &convert).await
+            let mut variables = read_variables(&deploy.env_file)?;
+            variables.entry("COMPOSE_PROJECT_NAME".into()).or_insert_with(|| name.clone());
+            let environment = |name: &str| std::env::var(name).ok().or_else(|| variables.get(name).cloned());
+            create(&connect, &name, &deploy.creation, &environment, base, &files[0].0, Source::Files(&files)).await
         }
         StackCommand::Import(import) => {
             let inspected = match &import.from {
@@ -132,18 +137,18 @@ pub async fn run(options: Stack) -> Result<()> {
             let stacks = compose::swarm_stacks(&inspected, &import.stack).map_err(anyhow::Error::msg)?;
             ensure!(!stacks.is_empty(), "the Swarm has no services");
             for (name, stack) in &stacks {
-                let convert = |options: &Options| compose::convert_json(stack, options);
-                create(&connect, &dns_label(name), &import.creation, &|_| None, Path::new(""), name, &convert).await?;
+                let input = Source::Json(stack);
+                create(&connect, &dns_label(name), &import.creation, &|_| None, Path::new(""), name, input).await?;
             }
             Ok(())
         }
         StackCommand::Ls(format) => print(&show::stacks(&connect()?).await?, format.output),
         StackCommand::Ps { stack, format } => print(&show::tasks(&connect()?, &stack).await?, format.output),
         StackCommand::Services { stack, format } => print(&show::services(&connect()?, &stack).await?, format.output),
-        StackCommand::Rm { stacks } => {
+        StackCommand::Rm { stacks, volumes } => {
             let client = connect()?;
             for stack in stacks {
-                apply::remove(&client, &stack).await?;
+                apply::remove_with(&client, &stack, volumes).await?;
             }
             Ok(())
         }
@@ -158,24 +163,30 @@ async fn create(
     environment: compose::Environment<'_>,
     base: &Path,
     source: &str,
-    convert: &impl Fn(&Options) -> Result<compose::Stack, ComposeError>,
+    input: Source<'_>,
 ) -> Result<()> {
     let read = |path: &Path| std::fs::read(base.join(path));
     let list = |path: &Path| files_in(&inside(base, path)?);
     let client = if creation.dry_run { None } else { Some(connect()?) };
-    let has_system_nodes = match &client {
-        Some(client) => has_system_nodes(client).await?,
-        None => true,
+    let file_mode = |path: &Path| base.join(path).metadata().map(|file| file.permissions().mode());
+    let (has_system_nodes, mut context) = match &client {
+        Some(client) => (has_system_nodes(client).await?, cluster_context(client, name).await?),
+        None => (true, ConversionContext::default()),
     };
+    context.file_mode = Some(&file_mode);
     let volume_size = &creation.volume_size;
     let options = Options { stack: name, environment, read: &read, list: &list, volume_size, has_system_nodes };
-    let stack = convert(&options).with_context(|| source.to_owned())?;
+    let compose::Conversion { stack, external, .. } =
+        compose::convert_with(input, &options, &context).with_context(|| source.to_owned())?;
     for note in &stack.notes {
         let line = if note.line == 0 { String::new() } else { format!(":{}", note.line) };
         eprintln!("{source}{line}: {}", note.text);
     }
     match client {
-        Some(client) => apply::stack(&client, name, &stack.objects, creation.prune).await,
+        Some(client) => {
+            apply::release(&client, name, &external).await?;
+            apply::stack(&client, name, &stack.objects, creation.prune).await
+        }
         None => {
             for object in &stack.objects {
                 let text = kelson_common::yaml::from_json(object).map_err(|error| anyhow::anyhow!("{error}"))?;

@@ -2,22 +2,24 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use kelson_compose::{MANAGED_LABEL, STACK_LABEL};
+use anyhow::{Context, Result, bail, ensure};
+use kelson_compose::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use serde_json::{Map, Value as Json, json};
 use tokio::time::{Instant, sleep};
 
+use super::ownership::{is_owned, remaining_object};
+
 /// What a stack consists of, in the order in which it is removed.
 pub const KINDS: &[Gvr] = &[
     Gvr { group: "networking.k8s.io", version: "v1", resource: "ingresses", kind: "Ingress", namespaced: true },
-    Gvr::NETWORK_POLICIES,
     Gvr::DEPLOYMENTS,
     Gvr::DAEMON_SETS,
     Gvr::JOBS,
     Gvr::SERVICES,
+    Gvr::NETWORK_POLICIES,
     Gvr::VOLUME_CLAIMS,
     Gvr::CONFIG_MAPS,
     Gvr::SECRETS,
@@ -35,9 +37,69 @@ pub fn of_stack(stack: &str) -> ListParams {
     ListParams { label_selector, ..ListParams::default() }
 }
 
-/// Brings all objects into the cluster. Kinds that it does not serve are left out with a message.
+fn resource_of(kind: &str) -> Result<&'static Gvr> {
+    KINDS.iter().chain([&Gvr::NAMESPACES]).find(|gvr| gvr.kind == kind).with_context(|| format!("unknown kind {kind}"))
+}
+
+fn has_files(gvr: &Gvr) -> bool {
+    [Gvr::CONFIG_MAPS, Gvr::SECRETS].contains(gvr)
+}
+
+async fn find(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Result<Option<PartialObjectMetadata>> {
+    match client.get(gvr, namespace, name).await {
+        Err(error) if error.is_not_found() => Ok(None),
+        found => found.map(Some).with_context(|| format!("{} {name}", gvr.kind)),
+    }
+}
+
+/// Gives up the objects, by kind and name, that the stack once created and now declares external.
+pub async fn release(client: &Client, stack: &str, external: &[(&str, String)]) -> Result<()> {
+    for (kind, name) in external {
+        let gvr = resource_of(kind)?;
+        let shown = format!("{}/{name}", kind.to_lowercase());
+        match find(client, gvr, stack, name).await? {
+            Some(object) if is_owned(&object, stack) => {
+                let patch = json!({"metadata": {"labels": {MANAGED_LABEL.0: null}}});
+                client.patch::<Json>(gvr, stack, name, "", PatchKind::Merge, &patch).await?;
+                println!("{shown} is now external");
+            }
+            Some(_) => {}
+            None => {
+                eprintln!("the external {shown} does not exist; pods wait until you create it in the namespace {stack}")
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to take over an object of the same name, and waits for one that is being deleted.
+async fn check_name(client: &Client, stack: &str, object: &PartialObjectMetadata) -> Result<()> {
+    let gvr = resource_of(object.kind())?;
+    let name = object.metadata().name();
+    let shown = format!("{}/{name}", gvr.kind.to_lowercase());
+    let deadline = Instant::now() + PATIENCE;
+    while let Some(found) = find(client, gvr, object.metadata().namespace(), name).await? {
+        if found.metadata().deletion_timestamp().is_none() {
+            ensure!(
+                !gvr.namespaced || is_owned(&found, stack),
+                "{shown} already exists and does not belong to the stack {stack}; use another name, or declare a \
+                 volume, config or secret as external"
+            );
+            break;
+        }
+        ensure!(Instant::now() < deadline, "{shown} is still being deleted; try again when it is gone");
+        sleep(PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Brings all objects into the cluster, and removes those that their services no longer have. With `prune`, other
+/// services and files are removed too. A cluster without Ingresses gets none, with a message.
 pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -> Result<()> {
     let objects = PartialObjectMetadata::of_slice(objects);
+    for object in objects {
+        check_name(client, name, object).await?;
+    }
     for object in objects {
         let kind = object.kind();
         let called = object.metadata().name();
@@ -47,29 +109,30 @@ pub async fn stack(client: &Client, name: &str, objects: &[Json], prune: bool) -
                 _ => continue,
             }
         }
-        let gvr = KINDS.iter().find(|gvr| gvr.kind == kind).with_context(|| format!("unknown kind {kind}"))?;
+        let gvr = resource_of(kind)?;
         match apply(client, gvr, name, object.json()).await {
             Ok(done) => println!("{}/{called} {done}", kind.to_lowercase()),
-            Err(error) if is_unserved(client, gvr, name, &error).await => {
+            Err(error) if kind == "Ingress" && is_unserved(client, gvr, name, &error).await => {
                 eprintln!("{}/{called} left out: the cluster has no {}", kind.to_lowercase(), gvr.resource);
             }
             Err(error) => return Err(error).with_context(|| format!("{kind} {called}")),
         }
     }
-    if prune {
-        remove_objects(client, name, |gvr, called| {
-            let is_described =
-                objects.iter().any(|object| object.kind() == gvr.kind && object.metadata().name() == called);
-            // As in Docker, a file that lacks a volume does not delete its data.
-            let is_volume = gvr.kind == "PersistentVolumeClaim";
-            if is_volume && !is_described {
-                println!(
-                    "persistentvolumeclaim/{called} kept; `kubectl delete pvc {called} -n {name}` deletes its data"
-                );
-            }
-            !is_described && !is_volume
-        })
-        .await?;
+
+    let services: Vec<&str> = objects.iter().filter_map(|one| one.metadata().labels().get(SERVICE_LABEL)).collect();
+    for (gvr, found) in owned_objects(client, name).await? {
+        let called = found.metadata().name();
+        if objects.iter().any(|object| object.kind() == gvr.kind && object.metadata().name() == called) {
+            continue;
+        }
+        // A port or route that a service has lost must close. Its old pods may still need their files.
+        let service = found.metadata().labels().get(SERVICE_LABEL);
+        let is_outdated = service.is_some_and(|service| services.contains(&service)) && !has_files(gvr);
+        if *gvr == Gvr::VOLUME_CLAIMS {
+            println!("persistentvolumeclaim/{called} kept; `kubectl delete pvc {called} -n {name}` deletes its data");
+        } else if prune || is_outdated {
+            delete_and_report(client, gvr, &found).await?;
+        }
     }
     Ok(())
 }
@@ -85,7 +148,14 @@ async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Re
     let object = PartialObjectMetadata::of(object);
     let name = object.metadata().name();
     let mut applied = object.clone();
-    applied.metadata_mut().annotations_mut().insert(APPLIED, object.json().to_string());
+    // Annotations are limited to 256 KiB, so only the names of files are recorded.
+    let mut record = object.json().clone();
+    for key in ["data", "binaryData"] {
+        if let Some(files) = record.get_mut(key).and_then(Json::as_object_mut) {
+            files.values_mut().for_each(|content| *content = "".into());
+        }
+    }
+    applied.metadata_mut().annotations_mut().insert(APPLIED, record.to_string());
     match client.create::<Json>(gvr, namespace, &applied).await {
         Ok(_) => return Ok("created"),
         Err(error) if !error.is_already_exists() => return Err(error),
@@ -94,12 +164,12 @@ async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Re
     let current: PartialObjectMetadata = client.get(gvr, namespace, name).await?;
     let last = current.metadata().annotations().get(APPLIED).unwrap_or_default();
     let last: Json = serde_json::from_str(last).unwrap_or_default();
-    if last == *object.json() {
+    if last == record && ["data", "binaryData"].iter().all(|key| current.json().get(key) == object.json().get(key)) {
         return Ok("unchanged");
     }
     if gvr.kind == "Job" {
         // A job that has begun cannot be changed: it runs anew.
-        delete(client, gvr, namespace, name).await?;
+        delete(client, gvr, &current).await?;
         let deadline = Instant::now() + PATIENCE;
         loop {
             match client.create::<Json>(gvr, namespace, &applied).await {
@@ -123,44 +193,61 @@ fn difference(last: &Json, new: &Json) -> Json {
     patch.into()
 }
 
-async fn delete(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Result<(), ApiError> {
-    match client.delete(gvr, namespace, name, &json!({"propagationPolicy": "Background"})).await {
+/// Deletes this object, and no later one of the same name.
+async fn delete(client: &Client, gvr: &Gvr, object: &PartialObjectMetadata) -> Result<(), ApiError> {
+    let metadata = object.metadata();
+    let options = json!({"propagationPolicy": "Background", "preconditions": {"uid": metadata.uid()}});
+    match client.delete(gvr, metadata.namespace(), metadata.name(), &options).await {
         Err(error) if !error.is_not_found() => Err(error),
         _ => Ok(()),
     }
 }
 
-/// Removes the objects of a stack that `goes` chooses. Returns how many there were.
-async fn remove_objects(client: &Client, stack: &str, goes: impl Fn(&Gvr, &str) -> bool) -> Result<usize> {
-    let mut count = 0;
+async fn delete_and_report(client: &Client, gvr: &Gvr, object: &PartialObjectMetadata) -> Result<()> {
+    let shown = format!("{}/{}", gvr.kind.to_lowercase(), object.metadata().name());
+    delete(client, gvr, object).await.with_context(|| format!("cannot delete {shown}"))?;
+    println!("{shown} deleted");
+    Ok(())
+}
+
+/// The objects of a stack, in the order of [`KINDS`].
+async fn owned_objects(client: &Client, stack: &str) -> Result<Vec<(&'static Gvr, PartialObjectMetadata)>> {
+    let mut objects = Vec::new();
     for gvr in KINDS {
         let listed = match client.list::<PartialObjectMetadata>(gvr, stack, &of_stack(stack)).await {
             Err(error) if error.is_not_found() => continue,
             listed => listed.with_context(|| gvr.resource)?,
         };
-        let names = listed.items.iter().map(|object| object.metadata().name());
-        for name in names.filter(|name| goes(gvr, name)) {
-            delete(client, gvr, stack, name).await.with_context(|| format!("{} {name}", gvr.kind))?;
-            println!("{}/{name} deleted", gvr.kind.to_lowercase());
-            count += 1;
-        }
+        objects.extend(listed.items.into_iter().filter(|object| is_owned(object, stack)).map(|object| (gvr, object)));
     }
-    Ok(count)
+    Ok(objects)
 }
 
-/// Removes a stack. Its namespace goes, too, if it was made for the stack.
+/// Removes a stack, but not its volumes.
 pub async fn remove(client: &Client, stack: &str) -> Result<()> {
-    let namespace = match client.get::<PartialObjectMetadata>(&Gvr::NAMESPACES, "", stack).await {
-        Err(error) if error.is_not_found() => bail!("there is no stack {stack}"),
-        namespace => namespace?,
-    };
-    let is_own = namespace.metadata().labels().get(MANAGED_LABEL.0) == Some(MANAGED_LABEL.1);
-    if remove_objects(client, stack, |_, _| true).await? == 0 && !is_own {
-        bail!("the namespace {stack} has no stack");
+    remove_with(client, stack, false).await
+}
+
+/// Removes a stack. Its namespace is deleted too if the stack created it and nothing else is in it.
+pub async fn remove_with(client: &Client, stack: &str, deletes_volumes: bool) -> Result<()> {
+    let Some(namespace) = find(client, &Gvr::NAMESPACES, "", stack).await? else { bail!("there is no stack {stack}") };
+    let objects = owned_objects(client, stack).await?;
+    let owns_namespace = is_owned(&namespace, stack);
+    ensure!(owns_namespace || !objects.is_empty(), "the namespace {stack} has no stack");
+    for (gvr, object) in objects {
+        if *gvr == Gvr::VOLUME_CLAIMS && !deletes_volumes {
+            let name = object.metadata().name();
+            println!("persistentvolumeclaim/{name} kept; `kelson stack rm --volumes {stack}` deletes its data");
+        } else {
+            delete_and_report(client, gvr, &object).await?;
+        }
     }
-    if is_own {
-        delete(client, &Gvr::NAMESPACES, "", stack).await?;
-        println!("namespace/{stack} deleted");
+    if owns_namespace {
+        match remaining_object(client, stack).await {
+            Ok(None) => delete_and_report(client, &Gvr::NAMESPACES, &namespace).await?,
+            Ok(Some(object)) => println!("namespace/{stack} kept, because it contains {object}"),
+            Err(error) => println!("namespace/{stack} kept, because its contents cannot be listed: {error:#}"),
+        }
     }
     Ok(())
 }

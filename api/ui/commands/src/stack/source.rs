@@ -1,16 +1,54 @@
 //! What the conversion of a stack reads: the files of its project, a Swarm, and the nodes of the cluster.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kelson_common::shell_words::quote_path;
-use kelson_compose::dns_label;
+use kelson_compose::{ConversionContext, dns_label, interpolate_env_file};
+use kelson_objects::core::PersistentVolumeClaim;
 use kelson_wire::kube::{Client, Gvr, ListParams};
 use serde_json::Value as Json;
 
 /// Most files and folders in a mounted folder.
 const MAX_ENTRIES: usize = 256;
+/// Hidden files that mean nothing to a service.
+const IGNORED_FILES: [&str; 4] = [".gitkeep", ".keep", ".gitignore", ".DS_Store"];
+
+/// What the cluster has that decides about the volumes of a stack.
+pub async fn cluster_context(client: &Client, stack: &str) -> Result<ConversionContext<'static>> {
+    let mut context = ConversionContext::default();
+    let two = ListParams { limit: 2, ..ListParams::default() };
+    context.has_several_nodes = client.list::<Json>(&Gvr::NODES, "", &two).await?.items.len() > 1;
+    let all = ListParams::default();
+    for claim in client.list::<PersistentVolumeClaim>(&Gvr::VOLUME_CLAIMS, &dns_label(stack), &all).await?.items {
+        let name = claim.metadata().name();
+        context.claims.insert(name.to_owned());
+        if claim.spec().access_modes().iter().any(|mode| mode.ends_with("Many")) {
+            context.multi_node_claims.insert(name.to_owned());
+        }
+    }
+    Ok(context)
+}
+
+/// The variables in environment files, of which the later ones win.
+pub fn read_variables(files: &[PathBuf]) -> Result<BTreeMap<String, String>> {
+    let mut variables: BTreeMap<String, String> = BTreeMap::new();
+    for file in files {
+        let content = kelson_kubectl::input::read(file)?;
+        let named = || file.display().to_string();
+        let text = kelson_common::text::decode(&content).with_context(named)?;
+        let lookup = |name: &str| std::env::var(name).ok().or_else(|| variables.get(name).cloned());
+        let mut unset = Vec::new();
+        let pairs = interpolate_env_file(&text, &lookup, &mut unset).with_context(named)?;
+        for name in unset {
+            eprintln!("{}: the variable {name} is not set and has no default: it is empty", file.display());
+        }
+        variables.extend(pairs.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    }
+    Ok(variables)
+}
 
 /// Whether the cluster has nodes that can stand for the managers of a Swarm.
 pub async fn has_system_nodes(client: &Client) -> Result<bool> {
@@ -38,6 +76,7 @@ pub fn files_in(folder: &Path) -> std::io::Result<Vec<String>> {
             seen += 1;
             match entry.file_type()? {
                 _ if seen > MAX_ENTRIES => return Err(std::io::Error::other("too many files")),
+                _ if IGNORED_FILES.iter().any(|name| entry.file_name() == *name) => {}
                 _ if entry.file_name().as_encoded_bytes().starts_with(b".") => {
                     return Err(std::io::Error::other("a hidden file"));
                 }

@@ -1,5 +1,7 @@
 //! `kelson stack` on a cluster of `kelson dev`: deployed, listed, changed and removed.
 
+mod conversion;
+
 use std::path::Path;
 use std::process::Command;
 
@@ -100,4 +102,64 @@ fn pruning_keeps_a_volume_and_names_the_command_that_deletes_it() {
     let remedy: Vec<&str> = printed.split('`').nth(1).expect("a command").split(' ').collect();
     kubectl.ok(&remedy[1..]);
     kubectl.fails(&["get", "pvc", "rows", "-n", "shop"], "NotFound");
+}
+
+#[test]
+fn removal_keeps_volumes_and_what_the_stack_does_not_own() {
+    let cluster = Cluster::dev(0, &[]);
+    let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) else { return };
+    let file = cluster.folder.path().join("compose.yaml");
+    let compose = |volume: &str, secret: &str| {
+        format!(
+            "services: {{db: {{image: a}}}}\nvolumes: {{own: {{}}, old: {{{volume}}}}}\nsecrets: {{key: {{{secret}}}}}"
+        )
+    };
+    deploy(&cluster, &file, &compose("", "content: a"), &[]);
+    deploy(&cluster, &file, &compose("external: true", "external: true"), &["--prune"]);
+    let removes_namespace = |more: &[&str]| {
+        stack(&cluster, &[&["rm", "shop"], more].concat()).expect("removed").contains("namespace/shop deleted")
+    };
+
+    assert!(!removes_namespace(&[]));
+    assert!(!kubectl.ok(&["-n", "shop", "get", "pvc/own"]).contains("Terminating"));
+    assert!(!removes_namespace(&["--volumes"]));
+    kubectl.until(&["-n", "shop", "get", "pvc/own"], "NotFound");
+    kubectl.ok(&["-n", "shop", "delete", "pvc/old", "secret/key"]);
+    kubectl.ok(&["-n", "shop", "create", "role", "mine", "--verb=get", "--resource=pods"]);
+    assert!(!removes_namespace(&[]));
+    kubectl.ok(&["-n", "shop", "delete", "role", "mine"]);
+    assert!(removes_namespace(&[]));
+}
+
+#[test]
+fn a_stack_takes_over_no_object_of_the_same_name() {
+    let cluster = Cluster::dev(0, &[]);
+    let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) else { return };
+    kubectl.ok(&["create", "deployment", "worker", "--image=mine"]);
+    let file = cluster.folder.path().join("compose.yaml");
+    std::fs::write(&file, COMPOSE).expect("a Compose file");
+    let error = stack(&cluster, &["deploy", "-c", &file.display().to_string(), "default"]).expect_err("refused");
+    assert!(error.contains("deployment/worker already exists") && !error.contains("created"), "{error}");
+}
+
+#[test]
+fn an_update_closes_the_ports_and_routes_that_a_service_has_lost() {
+    let cluster = Cluster::dev(0, &[]);
+    let file = cluster.folder.path().join("compose.yaml");
+    let open =
+        "services: {a: {image: a, ports: [80], labels: ['traefik.http.routers.a.rule=Host(`a`)']}, b: {image: b}}";
+    deploy(&cluster, &file, open, &[]);
+    let printed = deploy(&cluster, &file, "services: {a: {image: a, deploy: {mode: global}}}", &[]);
+    let deleted: Vec<&str> = printed.lines().filter_map(|line| line.strip_suffix(" deleted")).collect();
+    assert_eq!(deleted, ["ingress/a", "deployment/a", "service/a-published"]);
+}
+
+#[test]
+fn a_large_config_is_deployed_and_updated() {
+    let cluster = Cluster::dev(0, &[]);
+    let file = cluster.folder.path().join("compose.yaml");
+    for (letter, result) in [("a", "created"), ("a", "unchanged"), ("b", "configured")] {
+        let printed = deploy(&cluster, &file, &COMPOSE.replace("a=1", &letter.repeat(300_000)), &[]);
+        assert!(printed.contains(&format!("configmap/settings {result}")), "{printed}");
+    }
 }

@@ -1,5 +1,6 @@
 //! The released traits of a host, which have local ports and folders, and their adapter to `kelson_clusters`.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -194,6 +195,14 @@ pub trait Host: Send + Sync + 'static {
         plan.map_or(Ok(()), |plan| self.check_real_vms(plan.vms.len()))
     }
 
+    /// Routes these public addresses, by the UID of their Service, and no others to the real VMs of a cluster.
+    ///
+    /// # Errors
+    /// If they cannot be stored.
+    fn set_public_addresses(&self, _uid: &str, _addresses: &BTreeMap<String, Ipv4Addr>) -> Result<(), HostError> {
+        Ok(())
+    }
+
     /// Makes these the simulated VMs of a cluster whose control plane was started, and returns when they are. A VM with
     /// the same name and another time of creation is a new one.
     ///
@@ -337,6 +346,10 @@ impl region::Host for HostAdapter {
 
     fn check_real_vms(&self, count: usize) -> Result<(), HostError> {
         self.0.check_real_vms(count)
+    }
+
+    fn set_public_addresses(&self, uid: &str, addresses: &BTreeMap<String, Ipv4Addr>) -> Result<(), HostError> {
+        self.0.set_public_addresses(uid, addresses)
     }
 
     async fn set_real_vms(&self, uid: &str, plan: Option<RealVmPlan>) -> Result<(), HostError> {

@@ -7,7 +7,7 @@ mod ingress;
 mod internal;
 mod service;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::cluster::kubernetes::{Kubernetes, failed};
 use crate::cluster::{Cluster, ClusterRecord};
 use crate::error::{ArmError, ArmResult};
 use crate::health::Task;
-use crate::region::Region;
+use crate::region::{Region, host_failed};
 use crate::resource::documents::{PUBLIC_ADDRESSES, Properties, PublicIpAddressProperties, Resource};
 use crate::resource::{Reference, ResourceId};
 use service::{annotation, present_address, requested_address};
@@ -91,12 +91,16 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
     let folder = cluster.network_resource("publicIPAddresses", "");
     let mut taken: HashSet<String> = services.iter().map(|service| present_address(service).to_owned()).collect();
     let mut needed = HashSet::new();
+    let earlier = region.joined_addresses.get(&cluster.uid).unwrap_or_default();
+    let mut routed = BTreeMap::new();
+    let mut changes = Vec::new();
     let mut is_complete = true;
     for service in services {
         let namespace = service.metadata().namespace();
         let name = service.metadata().name();
+        let is_internal = internal::is_internal(service);
         // With the id of the user's subnet or public address that the load balancer joins.
-        let (address, joined) = if internal::is_internal(service) {
+        let (address, joined) = if is_internal {
             (internal::address(region, cluster, service, &taken), internal::other_subnet(cluster, service))
         } else if requested_address(service).is_empty() && annotation(service, "pip-name").is_empty() {
             let id = format!("{folder}kubernetes-a{}", service.metadata().uid().replace('-', ""));
@@ -112,20 +116,36 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
             is_complete = false;
             continue;
         };
-        if address != present_address(service) {
-            if let Some(refusal) = joined.and_then(|id| join_refusal(region, cluster, &id)) {
-                let line = format!("SyncLoadBalancerFailed: Service {namespace}/{name}: {refusal}");
-                region.host.log(&cluster.uid, COMPONENT, &line);
-                is_complete = false;
-                continue;
-            }
-            let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}});
-            // One Service that cannot be changed must not keep the others waiting.
-            let patched =
-                kubernetes.client.patch_status(&Gvr::SERVICES, namespace, name, PatchKind::Merge, &patch).await;
-            is_complete &= patched.is_ok();
-            taken.insert(address);
+        // Users can write a status, so it is no proof that the cluster has a public address.
+        let is_new = |id: &&Reference| match is_internal {
+            true => address != present_address(service),
+            false => !earlier.iter().any(|key| key == id.key()),
+        };
+        if let Some(refusal) = joined.as_ref().filter(is_new).and_then(|id| join_refusal(region, cluster, id)) {
+            let line = format!("SyncLoadBalancerFailed: Service {namespace}/{name}: {refusal}");
+            region.host.log(&cluster.uid, COMPONENT, &line);
+            is_complete = false;
+            continue;
         }
+        if !is_internal && let Ok(public) = address.parse() {
+            needed.extend(joined.map(|id| id.key().to_owned()));
+            routed.insert(service.metadata().uid().to_owned(), public);
+        }
+        if address != present_address(service) {
+            taken.insert(address.clone());
+            changes.push((namespace, name, address));
+        }
+    }
+
+    region.host.set_public_addresses(&cluster.uid, &routed).map_err(host_failed)?;
+    if earlier.len() != needed.len() || earlier.iter().any(|key| !needed.contains(key)) {
+        region.joined_addresses.put(&cluster.uid, Vec::from_iter(needed.clone())).await?;
+    }
+    for (namespace, name, address) in changes {
+        let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}});
+        // One Service that cannot be changed must not keep the others waiting.
+        let patched = kubernetes.client.patch_status(&Gvr::SERVICES, namespace, name, PatchKind::Merge, &patch).await;
+        is_complete &= patched.is_ok();
     }
     region.delete_unneeded(&folder, TAG, &needed).await?;
     internal::sync_private_links(region, cluster, services).await?;

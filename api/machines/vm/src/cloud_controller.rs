@@ -14,10 +14,11 @@ use crate::folder::{ClusterFolder, is_plain_name, remove_folder};
 use crate::guest::disks::DRIVER;
 use crate::network::load_balancer::{ApiObject, RouterPlan};
 use crate::network::router::{Applied, Router};
+use crate::public_addresses::{self, PublicAddresses};
 
 /// Shortest time between two plans.
 const PAUSE: Duration = Duration::from_millis(50);
-/// Time until a plan is applied again after a failure.
+/// Time until a plan is applied again after a failure, and between two reads of the public addresses.
 const RETRY: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped. The router keeps its last plan while the API server does not respond.
@@ -35,9 +36,10 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
         informers.spawn(informer.clone().run(client.clone()));
     }
     let volumes = Informer::<ApiObject>::new(Gvr::VOLUMES);
+    let disks = folder.disks();
     volumes.on_change(move |delta| {
         if let Some(disk) = delta.new.is_none().then(|| released_disk(delta.latest())).flatten() {
-            let disk = folder.disks().join(disk);
+            let disk = disks.join(disk);
             tokio::spawn(async move { remove_folder(&disk).await.inspect_err(|error| tracing::warn!("{error:#}")) });
         }
     });
@@ -46,8 +48,14 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
         informer.wait_synced().await;
     }
     let mut reported = String::new();
+    let mut assigned = PublicAddresses::new();
     loop {
-        let plan = RouterPlan::new(router.subnet(), router.pods, &nodes.all(), &services.all(), &slices.all());
+        match public_addresses::read(&folder.0) {
+            Ok(addresses) => assigned = addresses,
+            Err(error) => tracing::warn!("cannot read the public addresses of the cluster: {error:#}"),
+        }
+        let plan =
+            RouterPlan::new(router.subnet(), router.pods, &nodes.all(), &services.all(), &slices.all(), &assigned);
         let router = router.clone();
         let mut applied = applied.clone().lock_owned().await;
         // In a task of its own, so that `applied` stays true when this future is dropped.
@@ -59,7 +67,13 @@ pub async fn run(client: Client, router: Arc<Router>, applied: Arc<Mutex<Applied
                 }
                 let _ = tokio::time::timeout(RETRY, changed.notified()).await;
             }
-            _ => changed.notified().await,
+            _ => {
+                while tokio::time::timeout(RETRY, changed.notified()).await.is_err() {
+                    if public_addresses::read(&folder.0).is_ok_and(|addresses| addresses != assigned) {
+                        break;
+                    }
+                }
+            }
         }
         tokio::time::sleep(PAUSE).await;
     }

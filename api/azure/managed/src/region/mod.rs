@@ -76,6 +76,8 @@ pub struct Region {
     pub(crate) groups: RecordTable<Group>,
     /// All resources other than clusters and groups, by id in lower case.
     pub(crate) resources: RecordTable<Value>,
+    /// The keys of the public addresses that load balancers use, by the UID of their cluster.
+    pub(crate) joined_addresses: RecordTable<Vec<String>>,
     /// The secrets of key vaults, by `VAULT_ID/secrets/NAME` in lower case.
     vault_secrets: RecordTable<Secret>,
     /// What workspaces receive and have received, by `customerId` and uid of the cluster.
@@ -150,6 +152,7 @@ impl Region {
                 inherited_tags: RecordTable::open(store.clone(), "/managed/inherited-tags/").await?,
                 groups: RecordTable::open(store.clone(), "/managed/groups/").await?.notifying(&fleet.changed),
                 resources: RecordTable::open(store.clone(), "/managed/resources/").await?,
+                joined_addresses: RecordTable::open(store.clone(), "/managed/joined-addresses/").await?,
                 vault_secrets: RecordTable::open(store.clone(), "/managed/vault-secrets/").await?,
                 log_feeds: RecordTable::open(store.clone(), "/managed/log-feeds/").await?,
                 log_feeds_begun: RecordTable::open(store.clone(), "/managed/log-feeds-begun/").await?,

@@ -1,5 +1,6 @@
 //! What the region needs of a host: control planes at addresses, and VMs.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use kelson_wire::kube::Kubeconfig;
@@ -220,6 +221,14 @@ pub trait Host: Send + Sync + 'static {
     /// If a VM does not boot.
     async fn set_real_vms(&self, _uid: &str, plan: Option<RealVmPlan>) -> Result<(), HostError> {
         plan.map_or(Ok(()), |plan| self.check_real_vms(plan.vms.len()))
+    }
+
+    /// Routes these public addresses, by the UID of their Service, and no others to the real VMs of a cluster.
+    ///
+    /// # Errors
+    /// If they cannot be stored.
+    fn set_public_addresses(&self, _uid: &str, _addresses: &BTreeMap<String, Ipv4Addr>) -> Result<(), HostError> {
+        Ok(())
     }
 
     /// Makes these the simulated VMs of a cluster whose control plane was started, and returns when they are. A VM with

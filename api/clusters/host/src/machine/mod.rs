@@ -7,7 +7,7 @@ mod restore;
 mod sleep;
 mod test_clusters;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -329,6 +329,10 @@ impl Host for Machine {
         self.known_credentials(uid).ok_or_else(|| HostError("the control plane was stopped meanwhile".into()))?;
         let kubeconfig = folder.join(INTERNAL_KUBECONFIG);
         self.real_vms.apply_with(&folder, &kubeconfig, plan, self.profile(uid)).await.map_err(failed)
+    }
+
+    fn set_public_addresses(&self, uid: &str, addresses: &BTreeMap<String, Ipv4Addr>) -> Result<(), HostError> {
+        kelson_vm::set_public_addresses(&self.folder(uid), addresses).map_err(failed)
     }
 
     async fn set_simulated_vms(&self, uid: &str, nodes: Vec<SimulatedVm>) -> Result<(), HostError> {

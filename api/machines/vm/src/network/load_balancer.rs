@@ -10,11 +10,13 @@ use std::sync::Arc;
 use kelson_clusters::pool::PUBLIC_RANGE;
 use kelson_common::cidr::{Ipv4Net, parse_ipv4};
 use kelson_common::sort;
-use kelson_objects::core::{NodeSpec, NodeStatus, ServicePort, ServiceSpec, ServiceStatus};
+use kelson_objects::core::{NodeSpec, NodeStatus, ServicePort, ServiceSpec};
 use kelson_objects::discovery::{Endpoint, EndpointConditions, EndpointPort};
 use kelson_objects::{List, Object, json_view};
 use kelson_wire::kube::ObjectMeta;
 use serde_json::Value;
+
+use crate::public_addresses::PublicAddresses;
 
 /// The older forms of `loadBalancerSourceRanges`.
 const SOURCE_ANNOTATIONS: [&str; 2] =
@@ -73,6 +75,7 @@ impl RouterPlan {
         nodes: &ApiObjects,
         services: &ApiObjects,
         slices: &ApiObjects,
+        assigned: &PublicAddresses,
     ) -> RouterPlan {
         let route = |node: &Arc<ApiObject>| {
             let mut addresses = NodeStatus::of(&node.status).addresses().iter();
@@ -84,9 +87,9 @@ impl RouterPlan {
         let mut plan = RouterPlan { routes: nodes.iter().filter_map(route).collect(), frontends: Vec::new() };
         for service in services {
             let spec = ServiceSpec::of(&service.spec);
-            if spec.load_balancer_class().is_some() {
-                continue;
-            }
+            // The machine gets a route to this address. kube-proxy serves the internal ones.
+            let public = assigned.get(&*service.metadata.uid).filter(|address| PUBLIC_RANGE.contains(*address));
+            let Some(&public) = public else { continue };
 
             let is_own = |slice: &&Arc<ApiObject>| {
                 let owner = slice.metadata.labels.get("kubernetes.io/service-name");
@@ -94,17 +97,21 @@ impl RouterPlan {
                     && owner.is_some_and(|owner| **owner == *service.metadata.name)
             };
             let own: Vec<&ApiObject> = slices.iter().filter(is_own).map(Arc::as_ref).collect();
-            let frontends: Vec<_> = spec.ports().iter().filter_map(|port| plan.frontend(service, port, &own)).collect();
+            let frontends: Vec<_> =
+                spec.ports().iter().filter_map(|port| plan.frontend(service, public, port, &own)).collect();
             plan.frontends.extend(frontends);
         }
         sort::by_key(&mut plan.frontends, |frontend| (frontend.address, frontend.protocol));
         plan
     }
 
-    fn frontend(&self, service: &ApiObject, service_port: &ServicePort, slices: &[&ApiObject]) -> Option<Frontend> {
-        // The machine gets a route to this address. kube-proxy serves the internal ones.
-        let ingress = ServiceStatus::of(&service.status).load_balancer().ingress().first()?;
-        let public = ingress.ip().parse().ok().filter(|address: &Ipv4Addr| PUBLIC_RANGE.contains(address))?;
+    fn frontend(
+        &self,
+        service: &ApiObject,
+        public: Ipv4Addr,
+        service_port: &ServicePort,
+        slices: &[&ApiObject],
+    ) -> Option<Frontend> {
         let protocol = if service_port.protocol().is_empty() { "TCP" } else { service_port.protocol() };
         let protocol = ["tcp", "udp", "sctp"].into_iter().find(|known| known.eq_ignore_ascii_case(protocol))?;
 
@@ -170,7 +177,7 @@ mod tests {
             .collect()
     }
 
-    fn plan(public: &str, mut spec: Value, endpoints: Value) -> RouterPlan {
+    fn plan(uid: &str, mut spec: Value, endpoints: Value) -> RouterPlan {
         let node = |address: &str, pods: &str| {
             let addresses = json!([{"type": "InternalIP", "address": address}]);
             json!({"spec": {"podCIDR": pods}, "status": {"addresses": addresses}})
@@ -181,8 +188,8 @@ mod tests {
             node("10.224.0.5", "0.0.0.0/0")
         ]);
         spec["ports"] = json!([{"name": "web", "port": 80, "protocol": "TCP"}]);
-        let status = json!({"loadBalancer": {"ingress": [{"ip": public}]}});
-        let service = json!({"metadata": {"name": "a", "namespace": "n"}, "spec": spec, "status": status});
+        let status = json!({"loadBalancer": {"ingress": [{"ip": "198.19.0.1"}]}});
+        let service = json!({"metadata": {"name": "a", "namespace": "n", "uid": uid}, "spec": spec, "status": status});
         let slice = |namespace: &str, endpoints: Value| {
             let metadata = json!({"namespace": namespace, "labels": {"kubernetes.io/service-name": "a"}});
             let ports = json!([{"name": "admin", "port": 9000}, {"name": "web", "port": 8080}]);
@@ -195,6 +202,7 @@ mod tests {
             &objects(nodes),
             &objects(json!([service])),
             &objects(slices),
+            &PublicAddresses::from([("assigned".into(), Ipv4Addr::new(198, 18, 0, 1))]),
         )
     }
 
@@ -205,7 +213,7 @@ mod tests {
             json!({"addresses": [pod], "conditions": conditions})
         };
         let backends = |endpoints: &[Value]| -> Vec<String> {
-            let plan = plan("198.18.0.1", json!({}), json!(endpoints));
+            let plan = plan("assigned", json!({}), json!(endpoints));
             assert_eq!(plan.routes.len(), 1);
             plan.frontends[0].backends.iter().map(ToString::to_string).collect()
         };
@@ -221,15 +229,18 @@ mod tests {
     }
 
     #[test]
-    fn a_status_cannot_take_other_addresses_of_the_machine() {
-        assert_eq!(plan("192.0.2.1", json!({}), Value::Null).public_addresses().len(), 0);
-        assert_eq!(plan("198.19.0.1", json!({}), Value::Null).public_addresses().len(), 1);
+    fn a_status_cannot_route_an_address_that_the_region_has_not_assigned() {
+        assert_eq!(plan("other", json!({}), Value::Null).public_addresses().len(), 0);
+        assert_eq!(
+            plan("assigned", json!({}), Value::Null).public_addresses(),
+            BTreeSet::from([Ipv4Addr::new(198, 18, 0, 1)])
+        );
     }
 
     #[test]
     fn source_ranges_of_another_family_allow_no_client() {
         let sources = |ranges: Value| {
-            plan("198.18.0.1", json!({"loadBalancerSourceRanges": ranges}), Value::Null).frontends[0].sources.clone()
+            plan("assigned", json!({"loadBalancerSourceRanges": ranges}), Value::Null).frontends[0].sources.clone()
         };
         assert_eq!(sources(json!([])), None);
         assert_eq!(sources(json!(["2001:db8::/32"])), Some(Vec::new()));

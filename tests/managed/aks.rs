@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use http::{Method, Request};
 use kelson_node::credentials::create_token;
-use kelson_wire::kube::{ApiError, Client, Gvr, Https, Kubeconfig, ListParams};
+use kelson_wire::kube::{ApiError, Client, Gvr, Https, Kubeconfig, ListParams, PatchKind};
 use serde_json::{Value, json};
 
 use super::{Api, CHANGE, Region, path_of, send};
+use crate::kubectl::Kubectl;
 use crate::poll;
 
 const CLAIMS: Gvr = Gvr {
@@ -165,4 +166,98 @@ fn with_entra_id_a_token_has_the_rights_of_its_role_assignments() {
     expect(&user, &Gvr::PODS, "default", 200);
     expect(&user, &Gvr::SECRETS, "default", 403);
     expect(&user, &Gvr::PODS, "kube-system", 403);
+}
+
+/// Creates the cluster `c1` with an OIDC issuer, and with the node resource group `nodes`.
+fn create_cluster(api: &Api) {
+    api.call(Method::PUT, "/resourceGroups/default", json!({"location": "westus2"}));
+    let properties = json!({
+        "agentPoolProfiles": [{"name": "a"}], "oidcIssuerProfile": {"enabled": true}, "nodeResourceGroup": "nodes",
+    });
+    change(api, Method::PUT, "", json!({"properties": properties}));
+}
+
+fn patch_web(api: &Api, client: &Client, subresource: &str, patch: Value) {
+    let patched = client.patch::<Value>(&Gvr::SERVICES, "default", "web", subresource, PatchKind::Merge, &patch);
+    api.runtime.block_on(patched).expect("a patch");
+}
+
+/// Creates a Service and waits for its address, so that the region has seen all earlier changes.
+fn balanced(api: &Api, client: &Client, name: &str) -> Value {
+    let service = json!({"metadata": {"name": name}, "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}});
+    poll::until("a Service", CHANGE, || {
+        api.runtime.block_on(client.create::<Value>(&Gvr::SERVICES, "default", &service))
+    });
+    poll::until("an address", CHANGE, || {
+        let found: Value = api.runtime.block_on(client.get(&Gvr::SERVICES, "default", name)).unwrap_or_default();
+        found.pointer("/status/loadBalancer/ingress/0/ip").cloned().ok_or(found)
+    })
+}
+
+#[test]
+fn a_status_gives_a_service_no_public_address() {
+    let region = Region::start(&[]);
+    let api = region.api();
+    create_cluster(&api);
+    let client = region.client("c1");
+    let path = "/resourceGroups/default/providers/Microsoft.Network/publicIPAddresses/foreign";
+    let foreign = api.call(Method::PUT, path, json!({})).1["properties"]["ipAddress"].clone();
+    let annotations = json!({"service.beta.kubernetes.io/azure-load-balancer-resource-group": "default"});
+    let spec = json!({"type": "LoadBalancer", "loadBalancerIP": foreign, "ports": [{"port": 80}]});
+    create(&api, &client, &Gvr::SERVICES, json!({"metadata": {"annotations": annotations}, "spec": spec}));
+    patch_web(&api, &client, "status", json!({"status": {"loadBalancer": {"ingress": [{"ip": foreign}]}}}));
+
+    let own = balanced(&api, &client, "other");
+    let mut folders = std::fs::read_dir(region.path("clusters")).expect("a folder").flatten();
+    let routed = folders.find_map(|folder| std::fs::read(folder.path().join("public-addresses.json")).ok());
+    let routed: Value = serde_json::from_slice(&routed.expect("the addresses for the router")).expect("JSON");
+    assert_eq!(Vec::from_iter(routed.as_object().expect("a map").values()), [&own]);
+}
+
+#[test]
+fn a_public_address_is_not_deleted_while_a_service_uses_it() {
+    let region = Region::start(&[]);
+    let api = region.api();
+    create_cluster(&api);
+    let client = region.client("c1");
+    let address = balanced(&api, &client, "web");
+    patch_web(&api, &client, "", json!({"spec": {"loadBalancerIP": address}}));
+    for name in ["second", "third"] {
+        assert_ne!(balanced(&api, &client, name), address);
+    }
+
+    let folder = "/resourceGroups/nodes/providers/Microsoft.Network/publicIPAddresses";
+    let all = api.get(folder);
+    let found = all["value"].as_array().expect("a list").iter().find(|one| one["properties"]["ipAddress"] == address);
+    let path = format!("{folder}/{}", found.expect("the address")["name"].as_str().expect("a name"));
+    assert_eq!(api.call(Method::DELETE, &path, Value::Null).1["error"]["code"], "PublicIPAddressCannotBeDeleted");
+}
+
+#[test]
+fn a_cluster_is_not_deleted_with_a_resource_that_another_group_uses() {
+    let region = Region::start(&[]);
+    let api = region.api();
+    create_cluster(&api);
+    let table = api.call(Method::PUT, "/resourceGroups/nodes/providers/Microsoft.Network/routeTables/t", json!({})).1;
+    let subnet =
+        json!({"name": "s", "properties": {"addressPrefix": "10.1.0.0/24", "routeTable": {"id": table["id"]}}});
+    let properties = json!({"addressSpace": {"addressPrefixes": ["10.1.0.0/16"]}, "subnets": [subnet]});
+    let network = "/resourceGroups/default/providers/Microsoft.Network/virtualNetworks/n";
+    api.call(Method::PUT, network, json!({"properties": properties}));
+    let refusal = api.call(Method::DELETE, &path_of("c1"), Value::Null).1;
+    assert_eq!(refusal["error"]["code"], "InUseRouteTableCannotBeDeleted");
+    assert_eq!(api.call(Method::DELETE, "/resourceGroups/default", Value::Null).0, 202);
+}
+
+#[test]
+fn an_update_keeps_the_workload_identity_webhook_that_a_user_has_installed() {
+    let region = Region::start(&[]);
+    let api = region.api();
+    create_cluster(&api);
+    let Some(kubectl) = Kubectl::new(&region.credentials("c1")) else { return };
+    let webhook = "{apiVersion: admissionregistration.k8s.io/v1, kind: MutatingWebhookConfiguration, \
+                   metadata: {name: azure-wi-webhook-mutating-webhook-configuration}}";
+    assert!(kubectl.piped(&["create", "--validate=false", "-f", "-"], webhook).0);
+    change(&api, Method::PUT, "", json!({"tags": {"a": "b"}}));
+    assert!(kubectl.piped(&["get", "-f", "-"], webhook).0);
 }

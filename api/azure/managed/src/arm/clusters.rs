@@ -203,6 +203,7 @@ async fn check_removed_apis(region: &Region, before: &Cluster, body: &Value) -> 
 
 async fn delete(region: &Arc<Region>, request: &Request, key: &str) -> ArmResult<Reply> {
     let Some(cluster) = region.clusters.get(key) else { return Ok(Reply::empty(204)) };
+    validation::check_deletion(region, &cluster.id())?;
     let operation = region.begin_deletion(key, |cluster| request.check_etag(Some(&cluster.etag()))).await?;
     Ok(Reply::empty(202).started(region, &cluster.location, &operation))
 }

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use super::{Region, now};
-use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, SystemObject, WEBHOOK, WEBHOOKS};
+use crate::cluster::addons::{self, DEFAULT_CLASS, MANAGED_LABEL, SystemObject};
 use crate::cluster::kubernetes::{Kubernetes, failed, unless_absent};
 use crate::cluster::{
     AuthorizedRanges, Cluster, ClusterRecord, adoption, app_routing, node_guard, real_vms, safeguards, secrets_store,
@@ -164,7 +164,7 @@ impl Provider<Cluster> for Region {
             let webhook = addons::workload_identity_webhook(&url, &authority);
             self.install_mutating(cluster, &kubernetes.client, &webhook).await
         } else if cluster.has_issuer() {
-            unless_absent(kubernetes.client.delete(&WEBHOOKS, "", WEBHOOK, &json!({})).await)
+            unless_absent(uninstall(&kubernetes.client, &addons::workload_identity_webhook("", "")).await)
         } else {
             Ok(())
         }
@@ -190,6 +190,7 @@ impl Provider<Cluster> for Region {
     async fn delete_resources_of(&self, cluster: &Cluster) -> ArmResult<()> {
         self.discard_logs(&cluster.uid, None).await?;
         self.inherited_tags.delete(&cluster.uid).await?;
+        self.joined_addresses.delete(&cluster.uid).await?;
         self.delete_resources(&format!("{}/", cluster.id().to_lowercase())).await?;
         self.reconcile_private_access(&Cluster { deleting: true, ..cluster.clone() }).await?;
         let group = cluster.node_resource_group().to_lowercase();

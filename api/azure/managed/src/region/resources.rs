@@ -14,7 +14,7 @@ use crate::catalogue::normalize_region;
 use crate::error::{ArmError, ArmResult};
 use crate::resource::documents::{Properties, PublicIpAddressProperties, Resource};
 use crate::resource::{self, InlineChild, Reference, ResourceId, ServiceFacts};
-use crate::secrets;
+use crate::{secrets, validation};
 
 /// Public addresses come from 198.18.0.0/15, which the internet does not route (RFC 2544).
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
@@ -168,10 +168,15 @@ impl Region {
         self.resources.update(&child.parent, |parent| child.set(parent, None)).await
     }
 
-    /// Deletes the resources under `prefix` that the region has marked with `tag`, except those with a `needed` key.
+    /// Deletes the resources under `prefix` that the region has marked with `tag`, except those with a `needed` key,
+    /// a lock, or another user.
     pub(crate) async fn delete_unneeded(&self, prefix: &str, tag: &str, needed: &HashSet<String>) -> ArmResult<()> {
         for (key, resource) in self.resources.list(&prefix.to_lowercase()) {
-            if Resource::of(&resource).tag(tag).is_some() && !needed.contains(&key) {
+            if Resource::of(&resource).tag(tag).is_some()
+                && !needed.contains(&key)
+                && self.check_locks(&key, true).is_ok()
+                && validation::check_deletion(self, &key).is_ok()
+            {
                 self.resources.delete(&key).await?;
             }
         }

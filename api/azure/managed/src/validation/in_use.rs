@@ -29,11 +29,13 @@ impl Dependency {
     }
 }
 
-fn of_cluster(cluster: &Cluster) -> Vec<Dependency> {
+fn of_cluster(region: &Region, cluster: &Cluster) -> Vec<Dependency> {
     let of_pools = subnets::joined(cluster).into_iter().map(|(_, subnet)| subnet);
     let subnets = of_pools.chain(cluster.delegated_subnet().and_then(Reference::parse));
     let addresses =
         cluster.chosen_outbound_addresses().into_iter().filter_map(|id| Reference::to(PUBLIC_ADDRESSES, id));
+    let of_services = region.joined_addresses.get(&cluster.uid).unwrap_or_default();
+    let addresses = addresses.chain(of_services.iter().filter_map(|id| Reference::parse(id)));
 
     let dependency = |used, code| Dependency { user: cluster.id().to_lowercase(), used, code };
     let addresses = addresses.map(|address| dependency(address, "PublicIPAddressCannotBeDeleted"));
@@ -42,7 +44,8 @@ fn of_cluster(cluster: &Cluster) -> Vec<Dependency> {
 
 /// The dependencies from outside of a scope on existing resources in it.
 fn dependencies_on(region: &Region, scope: &str) -> Vec<Dependency> {
-    let mut all: Vec<Dependency> = region.clusters.list("").iter().flat_map(|(_, one)| of_cluster(one)).collect();
+    let clusters = region.clusters.list("");
+    let mut all: Vec<Dependency> = clusters.iter().flat_map(|(_, one)| of_cluster(region, one)).collect();
     for (_, network) in region.resources_of(NETWORKS) {
         for subnet in VirtualNetworkProperties::of_resource(&network).subnets() {
             let user = Resource::of(subnet.json()).id().unwrap_or_default().to_lowercase();
@@ -61,7 +64,10 @@ fn dependencies_on(region: &Region, scope: &str) -> Vec<Dependency> {
     }
 
     let prefix = format!("{}/", scope.to_lowercase());
-    let is_inside = |id: &str| format!("{id}/").starts_with(&prefix);
+    // A cluster takes its node resource group with it.
+    let inner = clusters.iter().filter(|(_, cluster)| format!("{}/", cluster.id().to_lowercase()).starts_with(&prefix));
+    let prefixes: Vec<String> = inner.map(|(_, cluster)| cluster.node_group_prefix()).chain([prefix.clone()]).collect();
+    let is_inside = |id: &str| prefixes.iter().any(|prefix| format!("{id}/").starts_with(prefix));
     all.retain(|one| is_inside(one.used.key()) && !is_inside(&one.user) && region.resolve(&one.used).is_some());
     all
 }

@@ -224,3 +224,19 @@ fn three_members_replace_a_first_one_without_a_store_and_are_restored() {
     shop.ok("restore shop --backup early");
     assert!(shop.has(CLUSTER, "kept") && !shop.has(CLUSTER, "late"));
 }
+
+#[test]
+fn a_restore_can_be_undone_without_scheduled_backups() {
+    let region = Region::start(&[]);
+    region.run(&["create", "c", "--nodes", "1"]);
+    let Some(kubectl) = crate::kubectl::Kubectl::new(&region.credentials("c")) else { return };
+    region.run(&["backup-policy", "c", "--enabled", "false"]);
+    region.run(&["backup", "c", "early"]);
+    kubectl.ok(&["create", "configmap", "late"]);
+    region.run(&["restore", "c", "--backup", "early"]);
+
+    let backups = region.run(&["backups", "c"]);
+    let saved = backups.split_whitespace().find(|word| word.starts_with("before-restore-")).expect(&backups);
+    region.run(&["restore", "c", "--backup", saved]);
+    kubectl.ok(&["get", "configmap", "late"]);
+}

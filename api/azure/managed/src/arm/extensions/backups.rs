@@ -156,6 +156,21 @@ pub async fn check_point(region: &Region, cluster: &Cluster, point: &RestorePoin
     point.resolve(&backups, now).map(drop)
 }
 
+/// Makes a restore reversible if no journal does. A store that is lost cannot be saved, and must still be restored.
+async fn save_current_state(region: &Region, cluster: &Cluster) -> ArmResult<()> {
+    let host = region.backup_host()?;
+    if host.backup_policy(&cluster.uid).is_ok_and(|policy| policy.is_enabled) {
+        return Ok(());
+    }
+    let name = format!("before-restore-{}", micros(SystemTime::now()));
+    let Err(error) = create(region, cluster, &name).await else { return Ok(()) };
+    if host.check_backups(&cluster.uid).await.is_ok() {
+        return Err(ArmError { message: format!("The current state cannot be saved: {}", error.message), ..error });
+    }
+    tracing::warn!(%error, "cluster {} is restored without a backup of its current state", cluster.name);
+    Ok(())
+}
+
 pub async fn restore(region: &Arc<Region>, request: &Request, cluster: &Cluster) -> ArmResult<Reply> {
     let RestoreRequest { backup, time } = body::decode(request.json()?)?;
     let point = body::restore_point(backup, time)?;
@@ -163,6 +178,7 @@ pub async fn restore(region: &Arc<Region>, request: &Request, cluster: &Cluster)
     check_point(region, cluster, &point).await?;
     let key = cluster.key();
     throttle(region, &key)?;
+    save_current_state(region, cluster).await?;
     let begun = region.begin(&key, OperationKind::Update, |record| {
         check_running(record.as_ref())?;
         if let Some(Cluster { extensions, .. }) = record {

@@ -11,8 +11,10 @@ use crate::resource::documents::{AccessPolicyEntry, Properties, SecretBundle, Va
 pub const VAULTS: &str = "Microsoft.KeyVault/vaults";
 /// Most secrets of a vault, deleted ones included.
 pub const MAX_SECRETS: usize = 1000;
-/// Most versions of a secret. A new one replaces the oldest.
+/// Most versions of a secret, if they are large. A new one replaces the oldest that is disabled.
 const MAX_VERSIONS: usize = 25;
+/// Size of all versions as JSON, in bytes, up to which a secret can have more of them.
+const SMALL_HISTORY: usize = 512 << 10;
 /// Longest value, in bytes, as in Azure.
 const MAX_VALUE: usize = 25 << 10;
 /// Most bytes of the content type and the tags of a version together, as JSON.
@@ -202,8 +204,15 @@ impl Secret {
         let value = value.to_owned();
         let mut version = SecretVersion { id, value, is_enabled: true, created: now, ..SecretVersion::default() };
         version.update(body, now)?;
+        let is_small = |all: &[SecretVersion]| serde_json::to_vec(all).is_ok_and(|json| json.len() < SMALL_HISTORY);
+        while self.versions.len() >= MAX_VERSIONS && !is_small(&self.versions) {
+            let Some(unused) = self.versions.iter().position(|old| !old.is_enabled) else {
+                let message = "The secret has too many versions. Disable those that may be deleted.";
+                return Err(ArmError::conflict("Conflict", message));
+            };
+            self.versions.remove(unused);
+        }
         self.versions.push(version);
-        self.versions.drain(..self.versions.len().saturating_sub(MAX_VERSIONS));
         Ok(())
     }
 

@@ -180,3 +180,16 @@ async fn a_deleted_vault_keeps_its_name_in_each_spelling() {
     let name = api.ok("POST", "/providers/Microsoft.KeyVault/checkNameAvailability", json!({"name": "SAFE"})).await;
     assert_eq!(name["nameAvailable"], false);
 }
+
+#[test]
+fn a_new_version_of_a_secret_deletes_no_enabled_one() {
+    let mut secret = crate::vault::Secret::new("a").unwrap();
+    for number in 0..100 {
+        secret.add_version(&json!({"value": number.to_string()}), 1).unwrap();
+    }
+    let large = json!({"value": "x".repeat(25_000)});
+    assert!((0..25).any(|_| secret.add_version(&large, 1).is_err()));
+    secret.versions[100].is_enabled = false;
+    secret.add_version(&large, 1).unwrap();
+    assert_eq!(secret.versions[0].value, "0");
+}

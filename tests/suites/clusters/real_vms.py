@@ -280,7 +280,7 @@ def machine(region: Region, address: str) -> None:
                     until("a policy on the machine", lambda: not region.fetch_from("c1", "shop-0", "guest.default"))
             region.kubectl("c1", "delete service guest")
             until("the end of its route", lambda: not output("ip", "route", "show", public))
-            region.az(f"{update} owner=test")
+            region.az(update)
             assert "m1" not in region.objects("c1", "nodes") and "guest" not in region.objects("c1", "pods")
     # Connections to the region, which cannot be closed without the tunnel, keep the machine's namespace for minutes.
     subprocess.run(["ip", "link", "delete", "m1"], check=False)

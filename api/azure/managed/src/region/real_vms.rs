@@ -23,11 +23,30 @@ fn most_real_vms(cluster: &Cluster) -> usize {
     real.map(|record| record.pool.max_count.unwrap_or(0).max(record.pool.count) as usize).sum()
 }
 
+/// `--tags` replaces all tags, so a request that sets another tag may omit that of a machine by accident.
+fn check_removed_machines(pool: &Pool, earlier: &Pool) -> ArmResult<()> {
+    let is_machine = |tag: &str| parse_machine(tag, "").is_some();
+    let sets_tags = pool.tags.iter().any(|(tag, value)| earlier.tags.get(tag) != Some(value));
+    match earlier.tags.keys().find(|tag| sets_tags && is_machine(tag) && !pool.tags.contains_key(*tag)) {
+        Some(tag) => {
+            let message = format!(
+                "Omitting the tag {tag} would delete its Node and pods. Repeat the tag, or remove it in a request \
+                 that sets no new tags."
+            );
+            Err(ArmError::parameter("tags", message))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Checks the tags of other machines that a request has added or changed.
 fn check_machines(cluster: &Cluster, before: Option<&Cluster>) -> ArmResult<()> {
     let mut names = BTreeSet::new();
     for record in cluster.live_pools() {
         let earlier = before.and_then(|before| before.pool(&record.pool.name));
+        if let Some(earlier) = earlier.filter(|_| record.is_real) {
+            check_removed_machines(&record.pool, &earlier.pool)?;
+        }
         for (tag, value) in &record.pool.tags {
             let is_stored = earlier.is_some_and(|earlier| earlier.pool.tags.get(tag) == Some(value));
             let Some(machine) = parse_machine(tag, value).filter(|_| record.is_real || !is_stored) else { continue };

@@ -107,7 +107,9 @@ async fn a_change_of_the_network_policy_replaces_the_vms() {
     api.change("PUT", "/agentPools/real", pool(1, json!({"kelson-machine-m1": "192.0.2.7"}))).await;
     assert!(api.host.0.lock().real.as_ref().unwrap().machines[0].node.enforces_policies());
     assert_eq!(api.code("PUT", CLUSTER, policy("none")).await, "400 InvalidParameter", "the machine keeps its rules");
-    api.change("PUT", "/agentPools/real", pool(1, json!({"owner": "a"}))).await;
+    let by_accident = pool(1, json!({"owner": "a"}));
+    assert_eq!(api.code("PUT", &format!("{CLUSTER}/agentPools/real"), by_accident).await, "400 InvalidParameter");
+    api.change("PUT", "/agentPools/real", pool(1, json!({}))).await;
     api.change("PUT", "", policy("none")).await;
     assert_eq!(enforcing(), [false; 3]);
 }

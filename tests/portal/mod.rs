@@ -106,3 +106,16 @@ async fn a_deployment_is_rolled_back_in_the_browser() {
     browser.click(".review .primary").await;
     kubectl.until(&["get", "deployment", "web", "-o", "wide"], "web:1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drain_of_selected_nodes_names_the_pods_that_would_be_lost() {
+    let Some(mut browser) = Browser::start().await else { return };
+    let cluster = Cluster::dev(1, &["--portal-listen", "127.0.0.1:0"]);
+    let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) else { return };
+    assert!(kubectl.piped(&["apply", "-f", "-"], POD).0);
+    kubectl.ok(&["wait", "--for=condition=Ready", "pod/web", "--timeout=60s"]);
+    let node = kubectl.ok(&["get", "pod/web", "-o", "jsonpath={.spec.nodeName}"]);
+    let link = link(&cluster.programs[0].output());
+    browser.open(&link).await;
+    open_until(&mut browser, &page(&link, &format!("/bulk/core/v1/nodes?do=drain&o={node}")), "lost: web").await;
+}

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::object::dependents;
 use super::parts::landmark_grid;
-use crate::actions;
+use crate::actions::{self, Eviction};
 use crate::any_object::AnyObject;
 use crate::format::{counted, named, number, title};
 use crate::reply::{Failure, Page, Reply};
@@ -128,7 +128,7 @@ async fn review(
         "restart" => html! { p { "All pods are replaced, a few at a time, as the update strategies allow." } },
         "cordon" => html! { p { "The nodes get no new pods. Those on them stay." } },
         "uncordon" => html! { p { "The nodes take new pods again." } },
-        "drain" => html! { p { "The nodes get no new pods, and their pods are evicted. Budgets may keep some." } },
+        "drain" => drain(request, resource, keys).await?,
         _ => html! {},
     };
     let class = if matches!(action, "delete" | "drain") { "danger" } else { "primary" };
@@ -147,6 +147,23 @@ async fn review(
                 " " a.button href=(resource.list_url()) { "Cancel" }
             }
         }
+    })
+}
+
+/// The review of a drain, with the pods that would be lost.
+async fn drain(request: &Request, resource: &Resource, nodes: &[&str]) -> Result<Markup, Failure> {
+    let mut lost = Vec::new();
+    for &name in nodes {
+        let subject =
+            Subject { request, resource, namespace: "", name, object: AnyObject::default(), allowed: Vec::new() };
+        let pods = actions::pods_of_node(&subject).await?;
+        lost.extend(pods.into_iter().filter(|(_, eviction)| *eviction == Eviction::Lost).map(|(row, _)| row));
+    }
+    let lost: Vec<&str> = lost.iter().map(|row| &*row.name).collect();
+    Ok(html! {
+        p { "The nodes get no new pods, and their pods are evicted. Budgets may keep some." }
+        p { "Evicted pods lose the data in their emptyDir volumes." }
+        @if !lost.is_empty() { p.notice.wrn { "! Without a workload, and therefore lost: " (named(&lost)) } }
     })
 }
 

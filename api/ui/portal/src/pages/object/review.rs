@@ -92,6 +92,7 @@ async fn drain(subject: &Subject<'_>) -> Result<Markup, Failure> {
     Ok(html! {
         p { "The node gets no new pods. " (counted(with(Eviction::Replaced), "pod is", "pods are")) " evicted and started elsewhere." }
         @if with(Eviction::Stays) > 0 { p { (counted(with(Eviction::Stays), "pod belongs to the node and stays.", "pods belong to the node and stay.")) } }
+        p { "Evicted pods lose the data in their emptyDir volumes." }
         @if !alone.is_empty() { p.notice.wrn { "! Without a workload, and therefore lost: " (named(&alone)) } }
         @match &blockers {
             Ok(blockers) => { @for blocker in blockers { p.notice.wrn { "! " (blocker.html(&subject.request.base)) } } }

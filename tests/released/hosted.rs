@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::Value;
+
 use super::{assert_json_kept, run_on_private_machine, text, unpack, words};
 
 const RELEASE: &str = "3b11171f";
@@ -34,7 +36,7 @@ fn a_member_starts_from_its_spec_and_volume() {
 fn a_region_reads_its_records_and_the_backups_in_its_bucket() {
     let folder = unpack(RELEASE, "hosted");
     let script = r#"
-        "$0" dev --nodes 0 --data-dir host >host.log &
+        "$0" dev --nodes 0 --data-dir host --portal-listen 127.0.0.1:0 >host.log &
         retry grep ^ready host.log
         export KUBECONFIG=host/kubeconfig
         kubectl create namespace kelson
@@ -53,8 +55,9 @@ fn a_region_reads_its_records_and_the_backups_in_its_bucket() {
 
         cluster() { "$0" cluster --data-dir /var/lib/kelson "$@"; }
         cluster show shop >cluster.json
-        cluster backups shop -o json >backups.json
-        cluster verify-backups shop >verified.txt
+        # These print their results, and then fail because no member makes new backups.
+        ! cluster backups shop -o json >backups.json
+        ! cluster verify-backups shop -o json >verified.json
     "#;
     let Some(read) = run_on_private_machine(folder.path(), script) else { return };
 
@@ -63,4 +66,7 @@ fn a_region_reads_its_records_and_the_backups_in_its_bucket() {
     assert_json_kept(RELEASE, "hosted-cluster.json", &read("cluster.json"), &changing);
     // No member runs here, so the scheduled backup ends with its last copy.
     assert_json_kept(RELEASE, "hosted-backups.json", &read("backups.json"), &["endTime"]);
+    let verified: Vec<Value> = serde_json::from_str(&read("verified.json")).expect("JSON");
+    let errors: Vec<_> = verified.iter().map(|backup| backup.get("error")).collect();
+    assert_eq!(errors, [Some(&Value::Null); 2], "both backups are restored");
 }

@@ -1,6 +1,6 @@
 //! The interface through which a test cluster observes requests and changes their outcome.
 //!
-//! An interceptor takes the place of the handler. So it sees only requests that are authenticated and authorized, and
+//! An interceptor takes the place of the handler. So it gets only requests that are authenticated and authorized, and
 //! audit, metrics and the request timeout apply to what it answers. A gateway without one pays a branch per request.
 
 use std::sync::Arc;
@@ -34,6 +34,22 @@ pub trait Interceptor: Send + Sync {
 
     /// Answers a path that is no resource, and that the gateway does not know. `None` results in 404.
     async fn answer_path(&self, user: &User, parts: &Parts) -> Option<Result<Response<Body>, ApiFailure>>;
+
+    /// Observes a request for a resource that reaches no handler, because it is forbidden or its path is not served.
+    fn observe_rejection(&self, _request: &RejectedRequest<'_>) {}
+}
+
+/// The argument of [`Interceptor::observe_rejection`]. Absent parts are empty.
+#[non_exhaustive]
+pub struct RejectedRequest<'a> {
+    pub user: &'a User,
+    pub verb: &'static str,
+    pub group: &'a str,
+    pub resource: &'a str,
+    pub subresource: &'a str,
+    pub namespace: &'a str,
+    pub name: &'a str,
+    pub failure: ApiFailure,
 }
 
 /// Passes a request to an interceptor.
@@ -64,6 +80,11 @@ impl ApiFailure {
 
     pub fn code(&self) -> StatusCode {
         self.0.code()
+    }
+
+    /// The message can quote values of the request.
+    pub fn message(&self) -> &str {
+        self.0.message()
     }
 }
 

@@ -23,7 +23,7 @@ use crate::audit::AuditTrail;
 use crate::auth::impersonation::{self, Impersonated};
 use crate::auth::request::attributes;
 use crate::handlers::dispatch;
-use crate::interceptor::{self, InterceptedRequest};
+use crate::interceptor::{self, ApiFailure, InterceptedRequest, RejectedRequest};
 use crate::registry::{Catalog, ObjectType, Subresource};
 use crate::request::info::{RequestInfo, Span};
 use crate::request::negotiation::{Encoding, Form, Offer};
@@ -165,7 +165,7 @@ impl Exchange<'_> {
         if gateway.access.authorizer.has_webhook() {
             self.take_seat(user, &info).await?;
         }
-        self.authorize(user, &info).await?;
+        self.authorize(user, &info).await.map_err(|failure| self.reject(user, &info, failure))?;
         let mut reservation = gateway.bodies.reservation(&sender.name);
         let body = if takes_body(&info) {
             body.read(&mut reservation, self.deadline).await?
@@ -301,6 +301,23 @@ impl Exchange<'_> {
         }
     }
 
+    /// Shows the interceptor a failure that keeps a request from its handler, and returns that failure.
+    fn reject(&self, user: &User, info: &RequestInfo<'_>, failure: StatusError) -> StatusError {
+        let (Some(interceptor), Some(path)) = (&self.gateway.interceptor, &info.resource) else { return failure };
+        let request = RejectedRequest {
+            user,
+            verb: info.verb,
+            group: path.group,
+            resource: path.resource,
+            subresource: path.subresource,
+            namespace: path.namespace,
+            name: path.name,
+            failure: ApiFailure(failure),
+        };
+        interceptor.observe_rejection(&request);
+        request.failure.0
+    }
+
     /// Waits for the seats of the request, unless it has them or needs none.
     async fn take_seat(&mut self, user: &User, info: &RequestInfo<'_>) -> ApiResult<()> {
         let (Some(flow), Some(class), None) = (&self.gateway.flow, &self.class, &self.delivery.seat) else {
@@ -329,7 +346,7 @@ impl Exchange<'_> {
             Route::DebugPage if debug_pages::is_served(parts.uri.path()) => {
                 Ok(debug_pages::call(&parts.method, &parts.uri, body.clone()).await.map(full))
             }
-            Route::Unknown | Route::DebugPage => Err(StatusError::no_such_path()),
+            Route::Unknown | Route::DebugPage => Err(self.reject(user, &info, StatusError::no_such_path())),
             _ if !matches!(parts.method, Method::GET | Method::HEAD) => Err(StatusError::method_not_allowed()),
             Route::Health => Ok(health::answer(gateway, info.path, &info.query).await),
             Route::Version => Ok(json(version::document(&gateway.cluster.config))),

@@ -67,6 +67,10 @@ impl<'a> Comparison<'a> {
             return None;
         }
 
+        if symptom.finding.kind == FindingKind::MissingObject && traces::is_kept(&symptom.identity, &self.clean) {
+            return None;
+        }
+
         // After an interruption the cause is more often the half-done work, which a crash shows under its usual name.
         if gap != Gap::InterruptedSpec {
             let seen = if gap == Gap::MissedSpec { "missed a spec" } else { "seen an earlier spec again" };

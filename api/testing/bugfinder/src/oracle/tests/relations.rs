@@ -172,3 +172,32 @@ fn an_earlier_spec_may_replace_pods_once_more_and_nothing_else() {
         assert_eq!(judge_missed(0, Gap::RevertedSpec, [NOTHING, NOTHING, once, twice]).join("; "), expected);
     }
 }
+
+#[test]
+fn an_object_that_is_kept_on_purpose_does_not_depend_on_the_history() {
+    let plain = |kind| object(kind, "web-db", json!({}));
+    let marked = object("Ingress", "web-db", json!({"metadata": {"annotations": {"helm.sh/resource-policy": "keep"}}}));
+    let delete: Step = &|run| drop(run.delete("Db"));
+    let release: Step = &|run| {
+        if run.objects.iter().any(|object| object["kind"] == "Ingress") {
+            run.set("Ingress", "metadata.ownerReferences", ());
+        }
+    };
+    for (leftover, second, is_kept) in [
+        (plain("Secret"), NOTHING, true),
+        (plain("ConfigMap"), delete, true),
+        (marked, NOTHING, true),
+        (owned(plain("Ingress"), "Db", "a"), release, true),
+        (plain("ConfigMap"), NOTHING, false),
+        (owned(plain("Secret"), "Db", "a"), NOTHING, false),
+        (plain("Ingress"), delete, false),
+    ] {
+        let before: Step = &|run| run.create(custom("a", json!({})));
+        let first: Step = &|run| run.create(leftover.clone());
+        let found = judge_missed(0, Gap::MissedSpec, [before, first, second, second]);
+        assert_eq!(found.is_empty(), is_kept, "{leftover}: {found:?}");
+    }
+
+    let needed: Step = &|run| run.create(plain("Secret"));
+    assert_eq!(judge_missed(0, Gap::MissedSpec, [NOTHING, NOTHING, needed, NOTHING]).len(), 1);
+}

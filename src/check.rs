@@ -44,7 +44,7 @@ pub struct CheckOptions {
     /// Kinds of faults [default: all].
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = fault_kind())]
     faults: Vec<FaultKind>,
-    /// Runs with faults in each case. Those beyond the default combine several [default: each fault at each write].
+    /// Runs with faults per case, shared by all kinds. Extra runs combine faults [default: each fault at each write].
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=100_000))]
     runs: Option<u32>,
     /// Chooses the combinations.

@@ -12,6 +12,7 @@
 //! - Each exit of the operator is a finding or a note, except that of a leader without its lease.
 //! - The same clean runs and seed give the same plan, and it has no run twice.
 
+mod budget;
 mod denials;
 mod driver;
 mod fork;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kelson_common::sort;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use super::budget::{self, Candidate};
 use super::injection::{FaultKind, Injection};
 use super::outcome::ApiUse;
 use super::writes::{SeenWrite, WritePoint};
@@ -22,7 +22,7 @@ const STALE_RESTARTS: usize = 2;
 /// The faults of one run.
 pub(super) type Trial = Vec<Injection>;
 
-/// Each applicable fault at each write, read and step, those first that find most.
+/// Each applicable fault at each write, read and step, in the order of [`budget::order`].
 pub(super) fn systematic(
     scenario: &Scenario,
     points: &[(WritePoint, SeenWrite)],
@@ -30,16 +30,18 @@ pub(super) fn systematic(
     uses: ApiUse,
     kinds: &[FaultKind],
 ) -> Vec<Trial> {
-    let mut ranked: Vec<(usize, Trial)> = Vec::new();
+    let mut ranked: Vec<Candidate> = Vec::new();
     let mut similar = BTreeMap::new();
     for (at, (point, seen)) in points.iter().enumerate() {
-        let repetitions = similar.entry((seen.step, &seen.write.verb, &seen.write.resource)).or_insert(0);
-        let rank = write_rank(seen) + (*repetitions / 2).min(4);
+        let repetitions =
+            similar.entry((seen.step, &seen.write.verb, &seen.write.resource, seen.write.is_generated)).or_insert(0);
+        let rank = write_rank(point, seen) + (*repetitions / 2).min(4);
         let is_first_of_step = at == 0 || points[at - 1].1.step != seen.step;
         let is_first_deletion = *repetitions == 0 && seen.write.verb.starts_with("delete");
         *repetitions += 1;
 
         let at_write = |kind, step| Injection { kind, write: Some(point.clone()), step };
+        let candidate = |rank, faults| Candidate { rank, write: Some(at), faults };
         let has_faults = seen.step >= scenario.first_step_with_faults;
         let applies = |kind: &&FaultKind| match kind {
             _ if !has_faults => false,
@@ -50,15 +52,17 @@ pub(super) fn systematic(
             FaultKind::StaleRestart | FaultKind::StaleSpec | FaultKind::FailedRead | FaultKind::MissedStep => false,
             _ => true,
         };
-        ranked.extend(kinds.iter().filter(applies).map(|kind| (rank, vec![at_write(*kind, None)])));
+        ranked.extend(kinds.iter().filter(applies).map(|kind| candidate(rank, vec![at_write(*kind, None)])));
         if has_faults && seen.write.verb == "create" {
             // The retry after the error does not find the object in the cache.
-            ranked
-                .push((rank + 1, vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)]));
+            ranked.push(candidate(
+                rank,
+                vec![at_write(FaultKind::LostResponse, None), at_write(FaultKind::StaleCache, None)],
+            ));
         }
         if uses.stale_reads && (is_first_of_step || is_first_deletion) {
             let steps = later_checkpoints(scenario, seen.step);
-            ranked.extend(steps.map(|step| (rank, vec![at_write(FaultKind::StaleRestart, Some(step))])));
+            ranked.extend(steps.map(|step| candidate(rank, vec![at_write(FaultKind::StaleRestart, Some(step))])));
         }
 
         // Before this write the object is being deleted, and has the operator's finalizer.
@@ -70,23 +74,25 @@ pub(super) fn systematic(
             && !points[at + 1..].iter().any(|(_, later)| is_custom(later));
         if uses.stale_custom_reads && ends_deletion {
             let steps = later_checkpoints(scenario, seen.step);
-            ranked.extend(steps.map(|step| (0, vec![at_write(FaultKind::StaleSpec, Some(step))])));
+            ranked.extend(steps.map(|step| candidate(0, vec![at_write(FaultKind::StaleSpec, Some(step))])));
         }
     }
     for (point, step) in reads.iter().filter(|(_, step)| *step >= scenario.first_step_with_faults) {
-        let rank = 1 + 2 * usize::from(point.occurrence > 1) + 3 * usize::from(*step == 0);
+        let rank = read_rank(scenario, point, *step);
         let step = Some(*step).filter(|step| *step > 0);
-        ranked.push((rank, vec![Injection { kind: FaultKind::FailedRead, write: Some(point.clone()), step }]));
+        let faults = vec![Injection { kind: FaultKind::FailedRead, write: Some(point.clone()), step }];
+        ranked.push(Candidate { rank, write: None, faults });
     }
-    ranked.extend(at_steps(scenario, uses, kinds).into_iter().map(|fault| (2, vec![fault])));
+    ranked.extend(at_steps(scenario, uses, kinds).into_iter().map(|fault| Candidate {
+        rank: step_rank(scenario, &fault),
+        write: None,
+        faults: vec![fault],
+    }));
 
     let is_possible = |fault: &Injection| kinds.contains(&fault.kind) && (uses.watches || !fault.kind.holds_watches());
     let mut planned = BTreeSet::new();
-    ranked.retain(|(_, trial)| trial.iter().all(is_possible) && planned.insert(trial.clone()));
-    // Faults that begin with a step are few, and come first.
-    let is_ranked = |fault: &Injection| fault.write.is_some() || fault.kind == FaultKind::StaleSpec;
-    sort::by_key(&mut ranked, |(rank, trial)| is_ranked(&trial[0]).then_some(rank + fault_rank(trial[0].kind)));
-    ranked.into_iter().map(|(_, trial)| trial).collect()
+    ranked.retain(|Candidate { faults, .. }| faults.iter().all(is_possible) && planned.insert(faults.clone()));
+    budget::order(ranked)
 }
 
 /// The steps after which the operator restarts on a state from the given one.
@@ -119,20 +125,39 @@ fn at_steps(scenario: &Scenario, uses: ApiUse, kinds: &[FaultKind]) -> Vec<Injec
     faults
 }
 
-/// A status is mostly computed anew in each reconciliation, and what an operator does at its start is repeated anyway.
-fn write_rank(seen: &SeenWrite) -> usize {
-    2 * usize::from(seen.write.resource.ends_with("/status")) + 3 * usize::from(seen.step == 0)
+/// Writes that cannot simply be repeated come first. A status is mostly computed anew in each reconciliation, and what
+/// an operator does at its start is repeated anyway.
+fn write_rank(point: &WritePoint, seen: &SeenWrite) -> usize {
+    let write = &seen.write;
+    let rank = match &*write.verb {
+        _ if write.resource.ends_with("/status") => 4,
+        "create" if point.occurrence > 1 => 4,
+        "create" if write.is_generated => 0,
+        "create" if write.resource == "secrets" => 1,
+        "delete" | "deletecollection" => 1,
+        "update" | "patch" if write.is_of_custom_resource() => 3,
+        _ => 2,
+    };
+    rank + 3 * usize::from(seen.step == 0)
 }
 
-fn fault_rank(kind: FaultKind) -> usize {
-    match kind {
-        FaultKind::Crash | FaultKind::LostResponse | FaultKind::Conflict => 0,
-        FaultKind::Outage | FaultKind::StaleRestart => 2,
-        FaultKind::ExpiredWatch => 3,
-        // Client libraries handle these two.
-        FaultKind::Throttle | FaultKind::LoseLease => 5,
-        _ => 1,
+/// An error that is mistaken for absence does harm only once the object exists, and most if it cannot be recomputed.
+fn read_rank(scenario: &Scenario, point: &WritePoint, step: usize) -> usize {
+    let read = &point.pattern;
+    let first_useful = if scenario.next_action(0) == Some(step) { 2 } else { 1 };
+    usize::from(read.resource != "secrets" && read.verb != "list")
+        + 2 * usize::from(read.is_of_custom_resource())
+        + 2 * usize::from(point.occurrence != first_useful)
+        + 3 * usize::from(step == 0)
+}
+
+/// A deletion is the event that is hardest to catch up on, and the first creation the easiest.
+fn step_rank(scenario: &Scenario, fault: &Injection) -> usize {
+    if fault.step.is_some_and(|step| scenario.is_deletion(step)) {
+        // A stale cache does most harm when it hides the operator's own writes.
+        return if fault.kind == FaultKind::StaleCache { 2 } else { 0 };
     }
+    if fault.step == scenario.next_action(0) || fault.kind == FaultKind::StaleCache { 4 } else { 1 }
 }
 
 /// Cuts a plan to `runs`, or extends it with combinations of its faults.

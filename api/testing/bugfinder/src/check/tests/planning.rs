@@ -160,13 +160,29 @@ fn only_changes_of_a_spec_are_missed_or_reverted() {
     let points = points(&[&[finalizer.clone(), finalizer, seen("delete", "b", 3)]]);
     let plan = systematic(&life_of_a_site(), &points, &[], EVERYTHING, &[FaultKind::MissedStep, FaultKind::StaleSpec]);
     let expected = [
-        "missed-step step=1",
-        "missed-step step=2",
         "missed-step step=3",
         "stale-spec step=4 verb=update resource=sites.a.example name=a write=2",
+        "missed-step step=2",
+        "missed-step step=1",
         "stale-spec step=5 verb=update resource=sites.a.example name=a write=2",
         "stale-spec step=2",
         "stale-spec step=4",
     ];
     assert_eq!(Vec::from_iter(plan.iter().flatten().map(Injection::to_string)), expected);
+}
+
+#[test]
+fn twenty_runs_try_each_kind_and_interrupt_the_operator_at_different_writes() {
+    let mut run = Vec::from(["a", "b", "c", "d", "token-"].map(|name| seen("create", name, 1)));
+    run[4].write.is_generated = true;
+    run.extend([seen("update", "a", 2), seen("delete", "b", 3)]);
+    let reads = [(points(&[&[seen("get", "a", 2)]]).remove(0).0, 2)];
+    let mut plan = systematic(&life_of_a_site(), &points(&[&run]), &reads, EVERYTHING, FaultKind::ALL);
+    resize(&mut plan, 20, 0);
+
+    let faults = Vec::from_iter(plan.iter().flatten());
+    assert_eq!(Vec::from_iter(BTreeSet::from_iter(faults.iter().map(|fault| fault.kind))), FaultKind::ALL);
+    let interruptions = faults.iter().filter(|fault| matches!(fault.kind, FaultKind::Crash | FaultKind::LostResponse));
+    assert!(BTreeSet::from_iter(interruptions.map(|fault| &fault.write)).len() >= 6, "{plan:?}");
+    assert!(faults[0].to_string().contains("generate-name=token-"), "{plan:?}");
 }

@@ -6,6 +6,7 @@
 //! - A step ends only when the operator has settled, as `settling` defines it.
 //! - A difference is reported only if it has outlasted the long wait once, occurs in three runs, and is absent from
 //!   clean runs that wait for the patience. A replay trusts its first failing run.
+//! - A finding that needs no fault is reported if two runs have it. These runs precede all faults.
 //! - No fault of a reported failure can be left out.
 //! - A run with a fault that did not fire is no pass, nor is one that compares nothing.
 //! - Each kind of fault is in the plan, or the report says why not.
@@ -13,8 +14,8 @@
 //! - The same clean runs and seed give the same plan, and it has no run twice.
 
 mod budget;
-mod denials;
 mod driver;
+mod experiment;
 mod fork;
 mod injection;
 mod leases;
@@ -22,6 +23,7 @@ mod outcome;
 mod panics;
 mod plan;
 mod reads;
+mod refusals;
 mod search;
 mod settling;
 mod spec_changes;
@@ -37,5 +39,5 @@ pub use driver::execute;
 pub use fork::{Fork, Operator};
 pub use injection::{FaultKind, Injection};
 pub use outcome::{RunOutcome, RunRequest};
-pub use search::{NothingToCheck, Runner, SearchOptions, search};
+pub use search::{NothingToCheck, Runner, Search, SearchOptions, search};
 pub use steps::set_up;

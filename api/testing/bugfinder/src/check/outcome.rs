@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::experiment::{Experiment, Experiments};
 use super::injection::Injection;
 use super::reads::SeenRead;
 use super::settling::Waits;
@@ -33,6 +34,7 @@ pub struct RunRequest {
     pub(super) suspected: BTreeSet<String>,
     /// The steps at which a clean run waits for the patience.
     pub(super) slow_steps: BTreeSet<usize>,
+    pub(super) experiments: Option<Experiments>,
 }
 
 impl RunRequest {
@@ -71,6 +73,14 @@ pub struct RunOutcome {
     pub(super) reads: Vec<SeenRead>,
     /// Only in the first clean runs: the verbs and resources that the operator's roles have denied.
     pub(super) denials: BTreeSet<String>,
+    /// Only in the first clean runs: the possible experiments, each with the first step that it can follow.
+    pub(super) candidates: Vec<(usize, Experiment)>,
+    /// The resources that the operator watches.
+    pub(super) watched: BTreeSet<String>,
+    /// The experiments that were carried out, with their findings.
+    pub(super) experiments: Vec<(Experiment, Vec<Finding>)>,
+    /// Sentences for the report.
+    pub(super) notes: BTreeSet<String>,
     pub(super) uses: ApiUse,
     /// Empty without findings, like the log.
     pub(super) timeline: Vec<Entry>,

@@ -1,5 +1,7 @@
 //! Finds a panic in the operator's output. controller-runtime recovers from one, so it need not end the process.
 
+use std::process::ExitStatus;
+
 use crate::oracle::{Finding, FindingKind};
 
 /// Signals with which a program ends after a mistake of its own.
@@ -28,4 +30,15 @@ fn is_panic(line: &str) -> bool {
     ["panic: ", "fatal error: "].iter().any(|start| line.starts_with(start))
         || ["Observed a panic", "http: panic serving"].iter().any(|part| line.contains(part))
         || line.starts_with("thread '") && line.contains(" panicked at ")
+}
+
+/// The first exit with an error. Some operators exit successfully in order to reload their configuration.
+pub(super) fn find_exit(log: &str, exits: &[String], step: &str, redact: &dyn Fn(&str) -> String) -> Option<Finding> {
+    let status = exits.iter().find(|status| **status != ExitStatus::default().to_string())?;
+    let message = format!("The operator has exited without an injected fault ({status})");
+    let mut finding = Finding::new(FindingKind::UnexpectedExit, "of the operator", step, message);
+    let lines = log.lines().rev().take(MAX_LINES);
+    finding.details = lines.map(|line| redact(line).chars().take(MAX_LENGTH).collect()).collect();
+    finding.details.reverse();
+    Some(finding)
 }

@@ -335,6 +335,12 @@ impl<'a> Supervisor<'a> {
         self.operator.start()
     }
 
+    /// Makes the operator reconcile everything.
+    pub async fn restart(&mut self) -> Result<()> {
+        self.kill("the operator is restarted").await;
+        self.start_operator().await
+    }
+
     /// Lets an outage end when the cluster is quiet the next time.
     pub fn end_outage(&mut self) {
         if self.is_down_until_next_step() {

@@ -90,6 +90,11 @@ pub(super) fn resource_of(request: &TracedRequest) -> String {
     format!("{}/{}", request.resource, request.subresource).trim_end_matches('/').into()
 }
 
+/// An object as findings name it, such as `Service default/web`.
+pub(super) fn label(kind: &str, namespace: &str, name: &str) -> String {
+    format!("{kind} {}", format!("{namespace}/{name}").trim_matches('/'))
+}
+
 pub(super) fn is_lease(request: &TracedRequest) -> bool {
     request.resource == "leases.coordination.k8s.io"
 }

@@ -23,9 +23,11 @@ pub(super) type Answer = Result<Response<Body>, ApiFailure>;
 
 /// Answers a request. Also returns a line about its faults, if it had any.
 pub(super) async fn answer(shared: &Arc<Shared>, request: InterceptedRequest<'_>) -> (Answer, Option<String>) {
-    let exchange = Exchange::begin(shared, request);
+    let mut exchange = Exchange::begin(shared, request);
     let is_stopped = exchange.scope.progress.lock().is_stopped();
     let handled = if is_stopped { Err(failure_of(&Fault::Crash)) } else { exchange.handle().await };
+
+    exchange.failure = handled.as_ref().err().cloned();
 
     let description = exchange.describe_faults();
     description.iter().for_each(|line| request.annotate(AUDIT_ANNOTATION, line));
@@ -68,6 +70,7 @@ struct Exchange<'a> {
     scope: Arc<RequestScope>,
     is_chosen: bool,
     is_activity: bool,
+    failure: Option<ApiFailure>,
 }
 
 impl<'a> Exchange<'a> {
@@ -90,7 +93,7 @@ impl<'a> Exchange<'a> {
 
         let key_prefix = request.key_prefix();
         let scope = RequestScope { shared: shared.clone(), key_prefix, is_observed, progress: Mutex::new(progress) };
-        Exchange { request, scope: Arc::new(scope), is_chosen, is_activity }
+        Exchange { request, scope: Arc::new(scope), is_chosen, is_activity, failure: None }
     }
 
     async fn handle(&self) -> Answer {
@@ -162,7 +165,7 @@ impl Drop for Exchange<'_> {
             state.activity.last_request = Some(Instant::now());
         }
         if self.scope.is_observed {
-            state.recording.push(TracedRequest {
+            let traced = TracedRequest {
                 user: subject.sender.user.clone(),
                 agent: subject.sender.agent.clone(),
                 verb: subject.verb.into(),
@@ -176,7 +179,14 @@ impl Drop for Exchange<'_> {
                 is_leader_lock: subject.is_leader_lock,
                 fault: progress.faults.pop(),
                 ..std::mem::take(&mut progress.traced)
-            });
+            };
+            match &self.failure {
+                _ if traced.fault.is_some() || traced.status == 0 => {}
+                None => state.refusals.resolve(&traced),
+                Some(_) if subject.is_read() => {}
+                Some(failure) => state.refusals.add(traced.clone(), failure.message()),
+            }
+            state.recording.push(traced);
         }
         if progress.failure == Some(Fault::Crash) && state.outage.is_some() {
             self.scope.shared.crashed.send_replace(true);

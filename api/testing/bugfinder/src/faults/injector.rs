@@ -4,16 +4,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use http::StatusCode;
 use http::request::Parts;
 use kelson_kube::User;
-use kelson_kube::interceptor::{InterceptedRequest, Interceptor};
+use kelson_kube::interceptor::{InterceptedRequest, Interceptor, RejectedRequest};
 use kelson_wire::store::Store;
 
 use super::exchange::{self, Answer};
+use super::refusals::{Refusal, Refusals};
 use super::rule::{Clients, Fault, Plan, Rule};
 use super::state::{DISTURBANCE, Rewind, Shared};
 use super::store::InterceptedStore;
-use super::subject::Sender;
+use super::subject::{Sender, shortened};
 use super::trace::{Activity, Recording, Trace, TracedRequest};
 
 /// The faults of one API server. Clones share them.
@@ -36,6 +38,7 @@ impl Injector {
         self.0.configure(|state| {
             state.observed = clients;
             state.recording = Recording::default();
+            state.refusals = Refusals::default();
         });
     }
 
@@ -87,6 +90,11 @@ impl Injector {
     /// The trace without its first `known` requests.
     pub fn requests_since(&self, known: usize) -> Vec<TracedRequest> {
         self.0.state.lock().recording.trace.requests.get(known..).unwrap_or_default().to_vec()
+    }
+
+    /// The requests that have failed without an injected fault, and have not succeeded since.
+    pub(crate) fn refusals(&self) -> Vec<Refusal> {
+        self.0.state.lock().refusals.0.iter().cloned().collect()
     }
 
     /// The time since the beginning of the trace.
@@ -149,5 +157,26 @@ impl Interceptor for Injector {
 
     async fn answer_path(&self, _: &User, _: &Parts) -> Option<Answer> {
         None
+    }
+
+    fn observe_rejection(&self, request: &RejectedRequest<'_>) {
+        let mut state = self.0.state.lock();
+        // Clients ask for the kinds of optional add-ons to learn whether these are installed.
+        let is_unknown_kind = request.failure.code() == StatusCode::NOT_FOUND && request.subresource.is_empty();
+        if is_unknown_kind || !state.observed.user.names(&request.user.name) {
+            return;
+        }
+        let traced = TracedRequest {
+            at: state.recording.began.elapsed(),
+            verb: request.verb.into(),
+            resource: shortened(format!("{}.{}", request.resource, request.group).trim_end_matches('.')),
+            subresource: shortened(request.subresource),
+            namespace: shortened(request.namespace),
+            name: shortened(request.name),
+            status: request.failure.code().as_u16(),
+            ..TracedRequest::default()
+        };
+        state.activity.requests += 1;
+        state.refusals.add(traced, request.failure.message());
     }
 }

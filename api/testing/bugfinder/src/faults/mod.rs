@@ -15,6 +15,7 @@ mod exchange;
 mod injector;
 mod members;
 pub(crate) mod pattern;
+mod refusals;
 mod rule;
 mod state;
 mod store;
@@ -27,6 +28,7 @@ mod trace;
 mod watch;
 
 pub use injector::Injector;
+pub(crate) use refusals::Refusal;
 pub use rule::{Clients, Fault, Plan, Rule, WriteId};
 pub(crate) use subject::LEADER_ANNOTATION;
 pub use text::RuleError;

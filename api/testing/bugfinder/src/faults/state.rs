@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::armed_rule::ArmedRule;
+use super::refusals::Refusals;
 use super::rule::{Clients, Fault, MAX_DURATION, Rule, Stage};
 use super::subject::{Sender, Subject};
 use super::trace::{Activity, Recording};
@@ -55,6 +56,7 @@ pub(super) struct State {
     /// All open watches in the order of their opening, since a later rule may choose any of them.
     pub watches: BTreeMap<u64, Arc<WatchHandle>>,
     pub recording: Recording,
+    pub refusals: Refusals,
     /// Without the part of the open watches.
     pub activity: Activity,
     /// Present from a crash until the clients are resumed, which cancels it.

@@ -103,6 +103,7 @@ impl RequestScope {
     fn after_change(&self, old: &Value, new: &Value, revision: i64) {
         let progress = &mut *self.progress.lock();
         progress.traced.revision = revision;
+        progress.traced.created |= old.is_null();
         progress.traced.removed = new.is_null();
         if std::mem::replace(&mut progress.traced.changed, true) {
             return;

@@ -41,6 +41,9 @@ pub struct TracedRequest {
     pub revision: i64,
     /// Of the changed object.
     pub uid: String,
+    /// Whether the change created the object.
+    #[serde(skip)]
+    pub(crate) created: bool,
     /// Whether the change removed the object.
     pub removed: bool,
     /// The paths that an update changed, such as `status.phase`.

@@ -6,7 +6,7 @@ use kelson_common::sort;
 use serde::{Deserialize, Serialize};
 
 use super::comparison::Comparison;
-use super::finding::Finding;
+use super::finding::{Finding, FindingKind};
 use super::names::Patterns;
 use super::observation::{Checkpoint, Observation, StepEnd};
 use super::secrets::Secrets;
@@ -22,6 +22,16 @@ impl Observation {
     /// The findings that need no baseline: endless writes, and failed steps with their stuck finalizers.
     pub(crate) fn findings(&self) -> Vec<Finding> {
         Baseline::default().judge(self)
+    }
+
+    /// A finding for each deletion that has not ended at the newest checkpoint.
+    pub(crate) fn pending_deletions(mut self) -> Vec<Finding> {
+        if let Some(checkpoint) = self.checkpoints.last_mut() {
+            checkpoint.end = StepEnd::Failed("a deletion is pending".into());
+        }
+        let mut findings = Baseline::default().judge_last(&self);
+        findings.retain(|finding| finding.kind == FindingKind::StuckFinalizer);
+        findings
     }
 }
 

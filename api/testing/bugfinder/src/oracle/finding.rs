@@ -36,6 +36,14 @@ pub enum FindingKind {
     HistoryDependence,
     /// The operator has panicked.
     Panic,
+    /// The API server keeps refusing a request, although no fault is injected.
+    RefusedRequest,
+    /// The operator has exited with an error, although no fault is injected.
+    UnexpectedExit,
+    /// The operator does not restore one of its objects after another client has changed or deleted it.
+    UnrepairedDrift,
+    /// A second custom resource affects the objects of the first.
+    Interference,
 }
 
 impl FindingKind {
@@ -55,6 +63,10 @@ impl FindingKind {
             FindingKind::OutdatedValue => "outdated-value",
             FindingKind::HistoryDependence => "history-dependence",
             FindingKind::Panic => "panic",
+            FindingKind::RefusedRequest => "refused-request",
+            FindingKind::UnexpectedExit => "unexpected-exit",
+            FindingKind::UnrepairedDrift => "unrepaired-drift",
+            FindingKind::Interference => "interference",
         }
     }
 }

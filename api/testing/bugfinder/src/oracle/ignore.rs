@@ -53,6 +53,13 @@ impl Ignore {
         self.covers_object(&ObjectName { kind, namespace, name, ..ObjectName::default() })
     }
 
+    /// Whether a finding about the object with this kind, namespace and name is left out.
+    pub(crate) fn excuses(&self, object: [&str; 3], finding: FindingKind) -> bool {
+        let [kind, namespace, name] = object.map(String::from);
+        let object = ObjectName { kind, namespace, name, ..ObjectName::default() };
+        self.covers_object(&object) || self.covers_finding(&object, finding)
+    }
+
     /// Whether a kind of finding that has no object is left out.
     pub(crate) fn covers_kind(&self, kind: FindingKind) -> bool {
         self.covers_finding(&ObjectName::default(), kind)

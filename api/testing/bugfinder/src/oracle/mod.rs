@@ -42,3 +42,4 @@ pub use ignore::Ignore;
 pub(crate) use names::is_custom_group;
 pub(crate) use observation::{Gap, Observation, StepEnd};
 pub(crate) use recorder::Recorder;
+pub(crate) use traces::is_keep_marker;

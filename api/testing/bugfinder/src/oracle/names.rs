@@ -14,7 +14,7 @@ pub(super) const HASH_LABELS: [&str; 3] =
 const MIN_HASH: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct ObjectName {
+pub(crate) struct ObjectName {
     pub kind: String,
     pub group: String,
     pub namespace: String,

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::fields::Fields;
+use super::fields::{self, DELETION, Fields};
 use super::ignore::Ignore;
-use super::names::ObjectName;
+use super::names::{ObjectName, is_custom_group};
 use super::secrets::Secrets;
 use crate::faults::TracedRequest;
 
@@ -66,6 +66,29 @@ impl Observation {
     pub(crate) fn add_written(&mut self, request: &TracedRequest) {
         let [kind, namespace, name] = [&request.kind, &request.namespace, &request.name].map(String::clone);
         self.written.insert(ObjectName { kind, namespace, name, ..ObjectName::default() });
+    }
+
+    /// The custom resources without an owner that the run has created, and that exist at the newest checkpoint.
+    pub(crate) fn custom_resources(&self) -> impl Iterator<Item = (&ObjectName, &Fields)> {
+        let objects = self.checkpoints.last().into_iter().flat_map(|checkpoint| &checkpoint.objects);
+        objects.filter_map(|(index, fields)| {
+            let Lifetime { name, parents, initial, .. } = &self.lifetimes[*index];
+            let is_new = initial.is_none() && !fields.contains_key(DELETION);
+            (is_new && parents.is_empty() && is_custom_group(&name.group)).then_some((name, fields))
+        })
+    }
+
+    /// Those of them whose status reports a failure.
+    pub(crate) fn unready(&self) -> impl Iterator<Item = &ObjectName> {
+        const FAILURES: [(&str, &str); 4] = [
+            ("status.conditions[Ready].status", "False"),
+            ("status.conditions[Available].status", "False"),
+            ("status.phase", "Failed"),
+            ("status.phase", "Error"),
+        ];
+        self.custom_resources().filter_map(|(name, fields)| {
+            FAILURES.iter().any(|(path, value)| fields::first(fields, path) == Some(*value)).then_some(name)
+        })
     }
 
     pub(super) fn is_written(&self, lifetime: &Lifetime) -> bool {

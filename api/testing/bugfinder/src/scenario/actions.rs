@@ -77,7 +77,7 @@ impl ObjectClient {
         }
     }
 
-    async fn resource(&self, kind: &str, version: Option<&str>) -> Result<Gvr> {
+    pub async fn resource(&self, kind: &str, version: Option<&str>) -> Result<Gvr> {
         let key = (kind.to_owned(), version.map(String::from));
         if let Some(gvr) = self.resources.lock().get(&key) {
             return Ok(*gvr);

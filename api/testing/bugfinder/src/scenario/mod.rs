@@ -36,6 +36,10 @@ pub struct Scenario {
     pub cases: Vec<Case>,
     /// Earlier steps get no faults, because the first case covers them.
     pub(crate) first_step_with_faults: usize,
+    /// Whether the check changes and deletes what the operator owns. `None` leaves that to the check.
+    pub(crate) drift: Option<bool>,
+    /// The same for the copy of each custom resource.
+    pub(crate) second_object: Option<bool>,
     pub(crate) setup: Vec<Step>,
     pub(crate) steps: Vec<Step>,
     pub(crate) ignore: Vec<Ignore>,

@@ -16,13 +16,15 @@ use serde_json::{Map, Value, from_value, json};
 use super::step::{Action, Manifests, ObjectName, Patch, Step, Wait};
 use super::{Case, OperatorSettings, Scenario};
 
-const KEYS: [&str; 10] = [
+const KEYS: [&str; 12] = [
     "nodes",
     "kubernetesVersion",
     "namespace",
     "controllers",
     "operator",
     "simulation",
+    "drift",
+    "secondObject",
     "setup",
     "steps",
     "cases",
@@ -109,6 +111,8 @@ impl Scenario {
             operator: document.take("operator", operator)?.unwrap_or_default(),
             ignore: document.take_list("ignore", |value| Ok(from_value(value)?))?,
             simulation: document.take("simulation", Ok)?.unwrap_or_default(),
+            drift: document.take("drift", |value| Ok(from_value(value)?))?,
+            second_object: document.take("secondObject", |value| Ok(from_value(value)?))?,
             cases: Vec::new(),
             first_step_with_faults: 0,
             namespace,

@@ -1,11 +1,12 @@
-//! Checks the cases of a scenario one after the other, and joins their reports.
+//! Checks the cases of a scenario, first without faults and then with them, and joins their reports.
 
 use std::time::Instant;
 
-use anyhow::{Result, ensure};
-use kelson_bugfinder::check::{NothingToCheck, SearchOptions, search};
+use anyhow::{Context, Result, anyhow, ensure};
+use futures_util::{StreamExt, stream};
+use kelson_bugfinder::check::{NothingToCheck, Search, SearchOptions, search};
 use kelson_bugfinder::report::{Failure, Report, Run};
-use kelson_bugfinder::scenario::{Case, Scenario};
+use kelson_bugfinder::scenario::Case;
 use kelson_common::shell_words::quote;
 use tokio_util::sync::CancellationToken;
 
@@ -24,45 +25,62 @@ pub(super) async fn search_all(
     folder: &CheckFolder,
     stop: &CancellationToken,
 ) -> Result<Report> {
-    let search_one = async |scenario: &Scenario, text: &str, search_options: &SearchOptions| {
-        let runner = ProcessRunner::new(folder, Job { scenario: text.into(), ..prepared.job.clone() }, options.log);
-        let searched = search(&runner, scenario, search_options, stop).await;
-        runner.finish();
-        searched
-    };
+    let runner =
+        |text: &str| ProcessRunner::new(folder, Job { scenario: text.into(), ..prepared.job.clone() }, options.log);
     let cases = choose(&prepared.scenario.cases, options.cases)?;
     if cases.is_empty() {
         eprintln!("running the scenario {} times without faults", whole.clean_runs);
-        return search_one(&prepared.scenario, &prepared.job.scenario, &whole).await;
+        let runner = runner(&prepared.job.scenario);
+        let searched = search(&runner, &prepared.scenario, &whole, stop).await;
+        runner.finish();
+        return searched;
     }
     ensure!(whole.replay.is_empty() || cases.len() == 1, "--replay needs one --case");
 
     let began = Instant::now();
+    let inputs = Vec::from_iter(cases.iter().map(|case| {
+        let mut own = whole.clone();
+        own.command = format!("{} --case {}", whole.command, quote(&case.name));
+        (runner(&case.text), own)
+    }));
+    let mut checks: Vec<CaseCheck<'_>> = Vec::new();
+    for (case, (runner, own)) in cases.iter().zip(&inputs) {
+        let mut search = Search::new(runner, &case.scenario, own, stop)?;
+        if let Some(first) = checks.first() {
+            search.share_jobs_with(&first.search);
+        }
+        checks.push(CaseCheck { name: &case.name, runner, search });
+    }
+    let mut first_stages = run_without_faults(&checks, &whole, stop).await.into_iter();
+
     let is_late = || whole.budget.is_some_and(|budget| began.elapsed() >= budget);
+    let has_failed_early = checks.iter().any(|check| check.search.has_failures());
     let mut report = Report::default();
     report.not_tried.extend(left_out(&prepared.scenario.cases, options.cases));
     let mut first_error = None;
-    for (number, case) in (1..).zip(&cases) {
-        let name = &case.name;
-        if stop.is_cancelled() || is_late() || whole.fail_fast && !report.failures.is_empty() {
-            report.not_tried.push(format!("The check has ended before the case {name}."));
-            continue;
-        }
-        eprintln!("case {number} of {}: {name}", cases.len());
-        let mut own = whole.clone();
-        own.budget = whole.budget.map(|budget| budget.saturating_sub(began.elapsed()));
-        own.command = format!("{} --case {}", whole.command, quote(name));
-
-        let error = match search_one(&case.scenario, &case.text, &own).await {
-            Ok(part) => {
-                join(&mut report, name, part);
-                continue;
+    for (number, CaseCheck { name, runner, search }) in (1..).zip(checks) {
+        let has_failed = has_failed_early || !report.failures.is_empty();
+        let result = match first_stages.next() {
+            first_stage if stop.is_cancelled() || is_late() || whole.fail_fast && has_failed => {
+                report.not_tried.push(format!("The check has ended before the case {name} got any faults."));
+                first_stage.unwrap_or(Ok(()))
             }
-            Err(error) => error.context(format!("case {name}")),
+            Some(Err(error)) => Err(error),
+            first_stage => {
+                eprintln!("case {number} of {}: {name}", cases.len());
+                let begun = if first_stage.is_none() { search.run_without_faults().await } else { Ok(()) };
+                if begun.is_ok() { search.run_with_faults().await } else { begun }
+            }
         };
+        runner.finish();
+        if result.is_ok() || search.has_failures() {
+            join(&mut report, name, search.into_report());
+        }
+
+        let Err(error) = result.with_context(|| format!("case {name}")) else { continue };
         if error.is::<NothingToCheck>() || is_late() {
             report.not_tried.push(format!("In the {error:#}."));
-        } else if number == 1 {
+        } else if number == 1 && !has_failed {
             // The cause is mostly in the common steps, or in the start of the operator.
             return Err(error);
         } else {
@@ -75,12 +93,45 @@ pub(super) async fn search_all(
         first_error.get_or_insert(error);
     }
 
-    if report.clean_runs == 0 && !stop.is_cancelled() {
-        return Err(first_error.unwrap_or_else(|| anyhow::anyhow!("no case has begun within --timeout; raise it")));
+    let is_empty = report.clean_runs == 0 || report.runs.is_empty() && report.failures.is_empty();
+    if is_empty && !stop.is_cancelled() {
+        return Err(first_error.unwrap_or_else(|| anyhow!("the clean runs have used up --timeout; raise it")));
     }
     report.seed = whole.seed;
     report.duration = began.elapsed();
     Ok(report)
+}
+
+struct CaseCheck<'a> {
+    name: &'a str,
+    runner: &'a ProcessRunner<'a>,
+    search: Search<'a>,
+}
+
+/// Runs the first stage of the cases side by side, and returns the results in their order. To leave time for faults, no
+/// case begins after a third of the budget.
+async fn run_without_faults(
+    checks: &[CaseCheck<'_>],
+    options: &SearchOptions,
+    stop: &CancellationToken,
+) -> Vec<Result<()>> {
+    let began = Instant::now();
+    let has_time = || options.budget.is_none_or(|budget| began.elapsed() < budget / 3) && !stop.is_cancelled();
+    let stages = checks.iter().take_while(|_| has_time()).map(|check| {
+        eprintln!("running the case {} without faults", check.name);
+        check.search.run_without_faults()
+    });
+    let mut stages = stream::iter(stages).buffered(options.jobs.div_ceil(options.clean_runs.max(1)));
+
+    let mut results = Vec::new();
+    while let Some(result) = stages.next().await {
+        let is_fatal = results.is_empty() && result.as_ref().is_err_and(|error| !error.is::<NothingToCheck>());
+        results.push(result);
+        if is_fatal || options.fail_fast && checks.iter().any(|check| check.search.has_failures()) {
+            break;
+        }
+    }
+    results
 }
 
 /// The cases with these names, or all.
@@ -136,6 +187,8 @@ fn join(whole: &mut Report, name: &str, part: Report) {
 
 #[cfg(test)]
 mod tests {
+    use kelson_bugfinder::scenario::Scenario;
+
     use super::*;
 
     #[test]

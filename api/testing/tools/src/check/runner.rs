@@ -56,8 +56,8 @@ impl<'a> ProcessRunner<'a> {
         errand::result(self.folder.path())
     }
 
-    pub fn finish(self) {
-        if let Some(progress) = self.progress.into_inner() {
+    pub fn finish(&self) {
+        if let Some(progress) = self.progress.take() {
             progress.finish();
         }
     }

@@ -3,7 +3,7 @@
 use super::Driver;
 use crate::check::outcome::{ApiUse, RunOutcome};
 use crate::check::writes::{SeenWrite, Write, is_call, is_custom, is_lease};
-use crate::check::{denials, reads, timeline};
+use crate::check::{reads, refusals, timeline};
 use crate::faults::TracedRequest;
 use crate::oracle::Finding;
 
@@ -24,7 +24,16 @@ impl Driver<'_> {
         }
         if self.request.baseline.is_none() {
             outcome.reads = reads::seen(&requests, &|request| self.scenario.last_action(step_of(request)));
-            outcome.denials = denials::find(&self.supervisor.log());
+            let refused = self.fork.injector().refusals();
+            outcome.denials = refusals::denials(&refused);
+            outcome.notes.extend(refused.iter().filter_map(refusals::note));
+            let unready = outcome.observation.unready();
+            outcome.notes.extend(
+                unready
+                    .map(|name| format!("{name} is not ready at the end, so the operator may have stopped halfway.")),
+            );
+            let watches = requests.iter().filter(|request| request.verb == "watch");
+            outcome.watched = watches.map(|request| request.resource.clone()).collect();
         }
         outcome.uses = ApiUse {
             watches: requests.iter().any(|request| request.verb == "watch"),
@@ -34,7 +43,7 @@ impl Driver<'_> {
             calls: requests.iter().any(is_call),
         };
 
-        findings.extend(self.panic);
+        findings.extend(self.crash);
         if !findings.is_empty() {
             outcome.log = self.recorder.redact(&self.supervisor.log());
             outcome.timeline = timeline::merge(self.supervisor.events, &requests);

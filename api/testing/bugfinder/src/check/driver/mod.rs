@@ -1,6 +1,11 @@
 //! One run: takes the steps of the scenario, and compares the state whenever the cluster has settled.
 
+mod children;
+mod drift;
+mod experiments;
 mod finish;
+mod health;
+mod second_object;
 mod settle;
 
 use std::pin::pin;
@@ -12,7 +17,6 @@ use tokio::time::{sleep, timeout};
 use super::fork::{Fork, Operator};
 use super::injection::FaultKind;
 use super::outcome::{RunOutcome, RunRequest};
-use super::panics;
 use super::settling::CAUTION;
 use super::steps::{self, FailureCause, RETRY_INTERVAL};
 use super::supervisor::{Supervisor, TICK};
@@ -57,7 +61,10 @@ struct Driver<'a> {
     prolonged_until: Option<Duration>,
     /// What the operator has missed. It is forgotten when the state equals that of a clean run.
     gap: Gap,
-    panic: Option<Finding>,
+    /// The first panic or unexpected exit.
+    crash: Option<Finding>,
+    /// The exits before the first step. Some operators restart once they have made their certificates.
+    startup_exits: usize,
     /// The parts that are known before the end.
     outcome: RunOutcome,
 }
@@ -89,7 +96,8 @@ pub async fn execute(
         is_recorded: false,
         prolonged_until: None,
         gap: Gap::None,
-        panic: None,
+        crash: None,
+        startup_exits: 0,
         outcome: RunOutcome::default(),
     };
 
@@ -98,6 +106,13 @@ pub async fn execute(
         driver.end_step();
         if let Some(findings) = findings {
             return Ok(driver.finish(findings));
+        }
+        if let Some(experiments) = request.experiments.as_ref().filter(|experiments| experiments.step == number) {
+            let findings = Box::pin(driver.run_experiments(&experiments.list)).await?;
+            return Ok(driver.finish(findings));
+        }
+        if request.baseline.is_none() && number > 0 && scenario.has_checkpoint(number) {
+            driver.propose_experiments().await;
         }
     }
 
@@ -175,11 +190,7 @@ impl<'a> Driver<'a> {
         let is_slow = self.request.slow_steps.contains(&self.number);
         self.outcome.times.push(if is_slow { signs.waited.saturating_sub(surplus) } else { signs.waited });
 
-        if self.panic.is_none() && !self.scenario.ignore.iter().any(|rule| rule.covers_kind(FindingKind::Panic)) {
-            let step = self.scenario.label(self.number);
-            let redact = |text: &str| self.recorder.redact(text);
-            self.panic = panics::find(&self.supervisor.log(), &self.supervisor.exit_statuses, &step, &redact);
-        }
+        self.look_for_crash();
     }
 
     async fn sample(&mut self, recovery: Duration) -> Result<()> {
@@ -347,6 +358,7 @@ impl<'a> Driver<'a> {
     }
 
     async fn judge(&mut self, end: StepEnd) -> Result<Vec<Finding>> {
+        let has_waited = end != StepEnd::Settled || self.request.slow_steps.contains(&self.number);
         if std::mem::replace(&mut self.is_recorded, true) {
             self.recorder.retake(end).await?;
         } else {
@@ -356,6 +368,7 @@ impl<'a> Driver<'a> {
         let observation = self.observation();
         match self.request.baseline.as_ref().filter(|_| !self.request.faults.is_empty()) {
             Some(baseline) => Ok(baseline.judge_last(&observation)),
+            None if has_waited && self.request.baseline.is_none() => Ok(self.findings_without_faults(observation)),
             None => Ok(observation.findings()),
         }
     }

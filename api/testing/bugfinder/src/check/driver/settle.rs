@@ -54,8 +54,10 @@ impl Driver<'_> {
                 self.undisturbed_since = self.supervisor.now;
             }
             let is_prolonged = self.prolonged_until.is_some_and(|until| self.supervisor.now < until);
-            let has_settled =
-                |verdict| waits.has_settled(verdict, &signs) && !(verdict == Verdict::Different && is_prolonged);
+            let has_settled = |verdict| {
+                waits.has_settled(verdict, &signs)
+                    && !(matches!(verdict, Verdict::Different | Verdict::Probing) && is_prolonged)
+            };
             if verdict.is_some_and(|verdict| !has_settled(verdict)) {
                 continue;
             }
@@ -106,8 +108,7 @@ impl Driver<'_> {
     }
 
     fn may_prolong(&self) -> bool {
-        !self.request.faults.is_empty()
-            && self.request.long_wait > self.request.patience
+        self.request.long_wait > self.request.patience
             && self.prolonged_until.is_none()
             && self.fork.injector().activity().changes - self.earlier_changes <= MAX_CHANGES
     }
@@ -125,7 +126,7 @@ impl Driver<'_> {
 
     /// The same for a step that is overdue, and would end in this way.
     pub(super) async fn waits_longer(&mut self, end: StepEnd) -> Result<bool> {
-        if !self.may_prolong() {
+        if self.request.faults.is_empty() || !self.may_prolong() {
             return Ok(false);
         }
         let findings = self.judge(end).await?;

@@ -14,7 +14,7 @@ impl Search<'_> {
     /// `None` if the operator fails without faults. A single failed run is replaced.
     pub(super) async fn run_clean(&self, scenario: &Scenario) -> Result<Option<Vec<RunOutcome>>> {
         let mut rounds = 0;
-        let (passed, mut failed) = loop {
+        let (passed, failed) = loop {
             let (passed, failed) = self.clean_round(scenario).await?;
             rounds += 1;
             if !self.learn_pauses(&Vec::from_iter(passed.iter().chain(&failed))) {
@@ -29,7 +29,10 @@ impl Search<'_> {
         let attempts = passed.len() + failed.len();
         let reproduced = failed.len();
         passed.iter().for_each(|outcome| self.remark_on(outcome, "without faults"));
-        let Some(outcome) = failed.pop() else { return Ok(Some(passed)) };
+        // The earliest step that has failed is closest to the cause.
+        let Some(outcome) = failed.into_iter().min_by_key(|outcome| outcome.times.len()) else {
+            return Ok(Some(passed));
+        };
         if reproduced == 1 {
             self.note(format!("One clean run failed and was replaced: {}", outcome.findings[0].message));
             return Ok(Some(passed));
@@ -43,7 +46,8 @@ impl Search<'_> {
     async fn clean_round(&self, scenario: &Scenario) -> Result<(Vec<RunOutcome>, Vec<RunOutcome>)> {
         let count = self.options.clean_runs;
         let checkpoints = (1..=scenario.steps.len()).filter(|step| scenario.has_checkpoint(*step));
-        let request = |index: usize| RunRequest {
+        let request = |index: usize, failed: &[RunOutcome]| RunRequest {
+            suspected: failed.iter().flat_map(RunOutcome::signatures).collect(),
             slow_steps: checkpoints.clone().skip(index).step_by(count).collect(),
             ..self.request(&[])
         };
@@ -52,7 +56,7 @@ impl Search<'_> {
         let mut failed = Vec::new();
         let mut open = Vec::from_iter(0..count);
         while !open.is_empty() && failed.len() < 2 {
-            let outcomes = try_join_all(open.iter().map(|index| self.run(request(*index)))).await?;
+            let outcomes = try_join_all(open.iter().map(|index| self.run(request(*index, &failed)))).await?;
             for (index, outcome) in std::mem::take(&mut open).into_iter().zip(outcomes) {
                 if outcome.findings.is_empty() {
                     passed.push(outcome);

@@ -56,7 +56,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    fn failure_with(&self, signature: &str) -> Option<usize> {
+    pub(super) fn failure_with(&self, signature: &str) -> Option<usize> {
         let has = |failure: &Failure| failure.findings.iter().any(|finding| finding.signature == signature);
         self.report.borrow().failures.iter().position(has)
     }

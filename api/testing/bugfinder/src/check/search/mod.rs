@@ -1,7 +1,8 @@
-//! The runs of a check: clean ones, those of the plan, and those that confirm and shrink a finding.
+//! The runs of a check: clean ones, experiments, those of the plan, and those that confirm and shrink a finding.
 
 mod clean;
 mod confirm;
+mod experiments;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ use super::plan::{self, Trial};
 use super::{reads, settling, steps, untried, writes};
 use crate::oracle::{Baseline, FindingKind, Observation};
 use crate::report::{Failure, Report, Run};
-use crate::scenario::Scenario;
+use crate::scenario::{Action, Scenario};
 
 /// Most runs with the same faults, in a replay and in the confirmation of a finding.
 const MAX_ATTEMPTS: usize = 5;
@@ -74,10 +75,14 @@ pub struct SearchOptions {
     pub command: String,
 }
 
-struct Search<'a> {
+/// The two stages of [`search`], for a caller that runs the first stage of several scenarios before any second one.
+pub struct Search<'a> {
+    scenario: &'a Scenario,
     runner: &'a dyn Runner,
     options: &'a SearchOptions,
-    slots: Semaphore,
+    slots: Rc<Semaphore>,
+    /// The plan, from the end of the first stage until the second.
+    trials: RefCell<Vec<Trial>>,
     began: Instant,
     stop: CancellationToken,
     report: RefCell<Report>,
@@ -100,34 +105,90 @@ pub async fn search(
     options: &SearchOptions,
     stop: &CancellationToken,
 ) -> Result<Report> {
-    for step in options.replay.iter().filter_map(|fault| fault.step) {
-        ensure!(scenario.step(step).is_some(), "--replay: the scenario has no step {step}");
-    }
-    let SearchOptions { quiet_period, patience, .. } = *options;
-    let long_wait = options.long_wait.unwrap_or(settling::default_long_wait(patience));
-    ensure!(long_wait >= patience, "--long-wait must be at least --patience");
-    let template = RunRequest { quiet_period, patience, long_wait, ..RunRequest::default() };
-    let search = Search {
-        runner,
-        options,
-        slots: Semaphore::new(options.jobs),
-        began: Instant::now(),
-        stop: stop.child_token(),
-        report: RefCell::new(Report { seed: options.seed, ..Report::default() }),
-        template: RefCell::new(template),
-        clean: RefCell::default(),
-        investigations: RefCell::default(),
-        pause: Mutex::new(()),
-    };
-
-    search.stop.run_until_cancelled(search.explore(scenario)).await.transpose()?;
-    let mut report = Report { duration: search.began.elapsed(), ..search.report.into_inner() };
-    let untried = untried::of_runs(&report);
-    report.not_tried.extend(untried);
-    Ok(report)
+    let search = Search::new(runner, scenario, options, stop)?;
+    search.run_without_faults().await?;
+    search.run_with_faults().await?;
+    Ok(search.into_report())
 }
 
-impl Search<'_> {
+impl<'a> Search<'a> {
+    /// The time budget counts from this call.
+    ///
+    /// # Errors
+    /// If the options contradict each other or the scenario.
+    pub fn new(
+        runner: &'a dyn Runner,
+        scenario: &'a Scenario,
+        options: &'a SearchOptions,
+        stop: &CancellationToken,
+    ) -> Result<Search<'a>> {
+        for step in options.replay.iter().filter_map(|fault| fault.step) {
+            ensure!(scenario.step(step).is_some(), "--replay: the scenario has no step {step}");
+        }
+        let SearchOptions { quiet_period, patience, .. } = *options;
+        let long_wait = options.long_wait.unwrap_or(settling::default_long_wait(patience));
+        ensure!(long_wait >= patience, "--long-wait must be at least --patience");
+        Ok(Search {
+            scenario,
+            runner,
+            options,
+            slots: Rc::new(Semaphore::new(options.jobs)),
+            trials: RefCell::default(),
+            began: Instant::now(),
+            stop: stop.child_token(),
+            report: RefCell::new(Report { seed: options.seed, ..Report::default() }),
+            template: RefCell::new(RunRequest { quiet_period, patience, long_wait, ..RunRequest::default() }),
+            clean: RefCell::default(),
+            investigations: RefCell::default(),
+            pause: Mutex::new(()),
+        })
+    }
+
+    /// Makes the runs of both searches count against one limit of jobs.
+    pub fn share_jobs_with(&mut self, other: &Search<'_>) {
+        self.slots = other.slots.clone();
+    }
+
+    /// The first stage: clean runs, drift and a second object.
+    ///
+    /// # Errors
+    /// As for [`search`].
+    pub async fn run_without_faults(&self) -> Result<()> {
+        self.stop.run_until_cancelled(Box::pin(self.explore(self.scenario))).await.unwrap_or(Ok(()))
+    }
+
+    /// The second stage: the faults that the first has planned.
+    ///
+    /// # Errors
+    /// If the first stage has used up the time without a finding.
+    pub async fn run_with_faults(&self) -> Result<()> {
+        let plan = self.trials.take();
+        if plan.is_empty() || self.stop.is_cancelled() {
+            return Ok(());
+        }
+        ensure!(self.has_time() || self.has_failures(), "the clean runs have used up --timeout; raise it");
+        self.runner.show_progress(&self.report.borrow());
+        let trials = stream::iter(plan.into_iter().take_while(|_| self.has_time()));
+        let runs = trials.for_each_concurrent(self.options.jobs, |trial| self.try_faults(trial));
+        self.stop.run_until_cancelled(runs).await;
+        Ok(())
+    }
+
+    pub fn has_failures(&self) -> bool {
+        !self.report.borrow().failures.is_empty()
+    }
+
+    pub fn into_report(self) -> Report {
+        let mut report = Report { duration: self.began.elapsed(), ..self.report.into_inner() };
+        let untried = untried::of_runs(&report);
+        report.not_tried.extend(untried);
+        report
+    }
+
+    fn has_time(&self) -> bool {
+        self.options.budget.is_none_or(|budget| self.began.elapsed() < budget)
+    }
+
     async fn explore(&self, scenario: &Scenario) -> Result<()> {
         let Some(clean) = self.run_clean(scenario).await? else {
             self.report.borrow_mut().not_tried.push("Any fault: the operator fails without one.".into());
@@ -145,6 +206,7 @@ impl Search<'_> {
             self.leave_out(format!("Late changes after {}: the cluster never stops changing.", scenario.label(*step)));
         }
 
+        let experiments = self.choose_experiments(&clean);
         let baseline = self.learn(clean);
         let remedy = "each object that the operator writes is deleted within the same step, and no status shows when \
                       it is complete; move the cleanup to a step of its own";
@@ -152,13 +214,8 @@ impl Search<'_> {
         baseline.unused_rules().into_iter().for_each(|note| self.note(note));
         baseline.not_compared().into_iter().for_each(|sentence| self.leave_out(sentence));
         self.report.borrow_mut().planned_runs = plan.len();
-        self.runner.show_progress(&self.report.borrow());
-
-        let has_time = |_: &Trial| self.options.budget.is_none_or(|budget| self.began.elapsed() < budget);
-        let trials = stream::iter(plan.into_iter().take_while(has_time));
-        trials.for_each_concurrent(self.options.jobs, |trial| self.try_faults(trial)).await;
-        ensure!(!self.report.borrow().runs.is_empty(), "the clean runs have used up --timeout; raise it");
-        Ok(())
+        self.trials.replace(plan);
+        self.run_experiments(experiments).await
     }
 
     fn request(&self, faults: &[Injection]) -> RunRequest {
@@ -188,6 +245,13 @@ impl Search<'_> {
             !reactions.iter().all(|seen| seen.is_ignored),
             NothingToCheck("`ignore` covers all that the operator writes; narrow it")
         );
+        for step in scenario.first_step_with_faults..=scenario.steps.len() {
+            let is_patch =
+                scenario.step(step).is_some_and(|step| matches!(step.action, Action::Patch(_)) && step.settles);
+            if is_patch && !reactions.iter().any(|seen| scenario.last_action(seen.step) == step) {
+                self.note(format!("The operator writes nothing after {}.", scenario.label(step)));
+            }
+        }
         self.report.borrow_mut().writes = points.len();
         if !self.options.replay.is_empty() {
             self.report.borrow_mut().not_tried.push("Other faults than those of --replay.".into());
@@ -244,6 +308,7 @@ impl Search<'_> {
         for denial in &outcome.denials {
             self.note(format!("The operator's roles deny `{denial}`, so what follows that request is not checked."));
         }
+        outcome.notes.iter().for_each(|note| self.note(note.clone()));
         for message in &outcome.excused {
             self.leave_out(format!("A trace of steps that the operator has missed: {message}."));
         }

@@ -45,6 +45,8 @@ pub(super) fn complete(
         cases.extend(changes.iter().map(|change| writer.change(change)));
         omissions.push(unchanged_fields(sample, changes));
     }
+    draft.set("drift", true);
+    draft.set("secondObject", true);
     draft.set("steps", steps);
     draft.set("cases", cases);
     Ok(omissions)

@@ -9,7 +9,7 @@ use http::request::Parts;
 use http::{Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_kube::User;
-use kelson_kube::interceptor::{ApiFailure, InterceptedRequest, Interceptor, decode_stored};
+use kelson_kube::interceptor::{ApiFailure, InterceptedRequest, Interceptor, RejectedRequest, decode_stored};
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{Body, Client, full};
@@ -142,5 +142,9 @@ impl Interceptor for WriteRecorder {
 
     async fn answer_path(&self, user: &User, parts: &Parts) -> Option<Answer> {
         self.faults.answer_path(user, parts).await
+    }
+
+    fn observe_rejection(&self, request: &RejectedRequest<'_>) {
+        self.faults.observe_rejection(request);
     }
 }

@@ -17,7 +17,6 @@ use kelson_etcd::{LocalStore, ServerOptions};
 use kelson_kube::{FeatureGates, Gateway, KubernetesVersion, User};
 use kelson_kubectl::manifest::{self, Manifest};
 use kelson_nodesim::Simulator;
-use kelson_objects::documents::PartialObjectMetadata;
 use kelson_objects::{Object, kubeconfig};
 use kelson_programs::certificates::{Certificates, SIMULATED_NODES};
 use kelson_programs::{components, standalone};
@@ -30,7 +29,7 @@ use tokio::process::Command;
 
 use super::processes::{self, Output, ProcessGroup};
 use super::record::WriteRecorder;
-use super::{add_ons, hints, http_proxy, kustomize, state};
+use super::{add_ons, apply, hints, home, http_proxy, kustomize, state};
 
 /// The users of the steps and of an operator without a pod. Both have all rights.
 pub(super) const ADMIN: &str = "kelson-scenario";
@@ -45,6 +44,7 @@ pub(super) struct Cluster {
     /// The folder of the run.
     pub folder: PathBuf,
     pub recorder: Arc<WriteRecorder>,
+    is_setup: bool,
     scenario_folder: PathBuf,
     store: Arc<dyn Store>,
     injector: Injector,
@@ -86,6 +86,7 @@ impl Cluster {
         let transport = gateway.transport(User::new(ADMIN, &["system:masters", "system:authenticated"]));
         let cluster = Cluster {
             folder: folder.into(),
+            is_setup: state.is_none(),
             scenario_folder: scenario.folder.clone(),
             admin: Client::new(transport.clone(), "kelson-check"),
             command: Cell::new(None),
@@ -165,6 +166,15 @@ impl Cluster {
         Ok(manifests)
     }
 
+    /// Directs a command to this cluster, whether it reads `$KUBECONFIG` or `~/.kube/config`.
+    pub fn direct(&self, command: &mut Command, user: &str, namespace: &str) -> Result<()> {
+        let kubeconfig = self.write_kubeconfig(user, namespace)?;
+        let home = home::prepare(&self.folder, self.is_setup, &kubeconfig)
+            .context("cannot create a home directory; set TMPDIR")?;
+        processes::set_environment(command.env("HOME", home), &self.folder, &kubeconfig);
+        Ok(())
+    }
+
     /// The first call for a user makes its certificate.
     pub fn write_kubeconfig(&self, user: &str, namespace: &str) -> Result<PathBuf> {
         let mut config: kubeconfig::Config = yaml::decode(self.certificates.superuser(user)?.as_bytes())?;
@@ -208,24 +218,13 @@ impl Fork for Cluster {
                 }
             }
         }
-        for manifest in &mut manifests {
-            // The samples of kubebuilder begin with an empty `spec:`, which only a client-side apply accepts.
-            if let Some(spec) = manifest.object.get_mut("spec").filter(|spec| spec.is_null()) {
-                *spec = Value::Object(Default::default());
-            }
-            // The API server drops the namespace of a kind that has none.
-            let metadata = PartialObjectMetadata::of_mut(&mut manifest.object).metadata_mut();
-            if metadata.namespace().is_empty() {
-                metadata.set_namespace(namespace);
-            }
-        }
-        manifest::apply(self.transport.clone(), &manifests).await
+        apply::apply(self.transport.clone(), &manifests, namespace).await
     }
 
     async fn shell(&self, script: &str, namespace: &str) -> Result<()> {
         let mut command = Command::new("sh");
         command.args(["-ec", script]).current_dir(&self.scenario_folder);
-        processes::set_environment(&mut command, &self.folder, &self.write_kubeconfig(ADMIN, namespace)?);
+        self.direct(&mut command, ADMIN, namespace)?;
         let mut output = Output::default();
         let mut child = output.spawn(command)?;
 

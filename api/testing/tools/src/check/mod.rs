@@ -1,6 +1,7 @@
 //! `kelson check`: finds bugs of an operator with faults and crashes. Each run is a process with a cluster of its own.
 
 mod add_ons;
+mod apply;
 mod cases;
 mod cluster;
 mod derive;
@@ -8,6 +9,7 @@ mod draft;
 mod errand;
 mod folder;
 mod hints;
+mod home;
 mod http_proxy;
 mod kustomize;
 mod network;

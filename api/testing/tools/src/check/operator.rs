@@ -19,6 +19,8 @@ use crate::run::family::Family;
 const MARKER: &str = "KELSON_CHECK_OPERATOR";
 /// Its home within the folder of the run. Many operators read ~/.kube/config, which leads to a real cluster.
 const HOME: &str = "home";
+/// Words in the names of variables that hold credentials, such as `AWS_SECRET_ACCESS_KEY`.
+const CREDENTIAL_WORDS: [&str; 7] = ["APIKEY", "CERTIFICATE", "CREDENTIALS", "KEY", "PASSWORD", "SECRET", "TOKEN"];
 
 pub(super) struct OperatorProcess<'a> {
     /// The program and its arguments.
@@ -27,13 +29,20 @@ pub(super) struct OperatorProcess<'a> {
     namespace: &'a str,
     folder: &'a Path,
     kubeconfig: PathBuf,
+    /// False if the operator can reach a cloud without the user having asked for that.
+    keeps_credentials: bool,
     pod: Option<OperatorPod>,
     child: Option<(Child, ProcessGroup)>,
     output: Output,
 }
 
 impl<'a> OperatorProcess<'a> {
-    pub async fn new(cluster: &'a Cluster, scenario: &'a Scenario, words: &'a [String]) -> Result<OperatorProcess<'a>> {
+    pub async fn new(
+        cluster: &'a Cluster,
+        scenario: &'a Scenario,
+        words: &'a [String],
+        keeps_credentials: bool,
+    ) -> Result<OperatorProcess<'a>> {
         let settings = &scenario.operator;
         let namespace = settings.namespace.as_ref().unwrap_or(&scenario.namespace);
         let pod = match &settings.pod {
@@ -52,7 +61,17 @@ impl<'a> OperatorProcess<'a> {
         }
 
         let output = Output::default();
-        Ok(OperatorProcess { words, settings, namespace, folder, kubeconfig, pod, child: None, output })
+        Ok(OperatorProcess {
+            words,
+            settings,
+            namespace,
+            folder,
+            kubeconfig,
+            keeps_credentials,
+            pod,
+            child: None,
+            output,
+        })
     }
 
     fn command(&self) -> Command {
@@ -79,6 +98,11 @@ impl Operator for OperatorProcess<'_> {
 
     fn start(&mut self) -> Result<()> {
         let mut command = self.command();
+        for (name, _) in std::env::vars_os().filter(|_| !self.keeps_credentials) {
+            if name.to_string_lossy().split('_').any(|word| CREDENTIAL_WORDS.contains(&word)) {
+                command.env_remove(name);
+            }
+        }
         command.env("HOME", self.folder.join(HOME)).envs(&self.settings.env);
         processes::set_environment(command.env(MARKER, self.folder), self.folder, &self.kubeconfig);
         let child = self.output.spawn(command).context("--operator")?;

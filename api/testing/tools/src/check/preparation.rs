@@ -131,7 +131,9 @@ impl Preparation<'_> {
         ensure!(!operator.is_empty(), "--operator must name a program");
 
         let is_isolated = self.is_isolated;
-        let job = Job { scenario, folder: home.into(), operator, is_isolated, request: None, errand: None };
+        let host_network = self.options.host_network;
+        let job =
+            Job { scenario, folder: home.into(), operator, is_isolated, host_network, request: None, errand: None };
         progress::during("setup", self.runner(&job).set_up()).await?;
         Ok(job)
     }

@@ -49,10 +49,9 @@ impl<'a> ProcessRunner<'a> {
         self.work(&Job { is_isolated: false, ..self.job.clone() }).await.map(drop)
     }
 
-    /// Carries out an errand on the state of the setup. A test has the machine's network, as it has without Kelson.
+    /// Carries out an errand on the state of the setup.
     pub async fn send<T: DeserializeOwned>(&self, errand: Errand) -> Result<T> {
-        let is_isolated = self.job.is_isolated && !matches!(errand, Errand::Record(_));
-        self.work(&Job { is_isolated, errand: Some(errand), ..self.job.clone() }).await?;
+        self.work(&Job { errand: Some(errand), ..self.job.clone() }).await?;
         errand::result(self.folder.path())
     }
 
@@ -104,7 +103,8 @@ impl Runner for ProcessRunner<'_> {
 
         let new = &report.failures[self.shown_failures.replace(report.failures.len())..];
         for (finding, faults) in new.iter().filter_map(|failure| Some((failure.findings.first()?, &failure.faults))) {
-            progress.print(&format!("found: {} ({})", finding.message, faults.join("; ")));
+            let cause = if faults.is_empty() { "without a fault".into() } else { faults.join("; ") };
+            progress.print(&format!("found: {} ({cause})", finding.message));
         }
         progress.set(report.runs.len() as u64);
     }

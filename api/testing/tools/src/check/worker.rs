@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{ADMIN, Cluster};
 use super::errand::Errand;
 use super::operator::OperatorProcess;
-use super::{network, pod, state};
+use super::{home, network, pod, state};
 use crate::run::family::Family;
 
 pub(super) const JOB_FILE: &str = "job.json";
@@ -30,19 +30,30 @@ pub(super) struct Job {
     pub scenario: String,
     pub folder: PathBuf,
     pub operator: Vec<String>,
-    /// Whether the run gets a network namespace.
+    /// Whether the run gets namespaces of its own.
     pub is_isolated: bool,
+    /// Whether the user has asked for the machine's network.
+    pub host_network: bool,
     /// The setup has neither a request nor an errand.
     pub request: Option<RunRequest>,
     pub errand: Option<Errand>,
+}
+
+impl Job {
+    /// A recorded test has the machine's network, as it has without Kelson.
+    fn has_private_network(&self) -> bool {
+        self.is_isolated && !matches!(self.errand, Some(Errand::Record(_)))
+    }
 }
 
 /// Without a folder, only tries whether network namespaces work. The caller must have no other thread.
 pub fn main(folder: Option<&Path>) -> Result<ExitCode> {
     let Some(folder) = folder else { return Ok(network::isolate().map(|()| ExitCode::SUCCESS)?) };
     let job: Job = serde_json::from_slice(&fs::read(folder.join(JOB_FILE))?)?;
-    if job.is_isolated {
+    if job.has_private_network() {
         network::isolate().context("cannot create a network namespace; use --host-network")?;
+    } else if job.is_isolated {
+        home::cover_kubeconfigs(folder)?;
     }
     // The name in `ps` would be "exe".
     let _ = fs::write("/proc/self/comm", "kelson");
@@ -87,13 +98,15 @@ async fn work(job: &Job, folder: &Path, tasks: &mut Tasks) -> Result<RunOutcome>
         scenario.operator.env.entry(name).or_insert(value);
     }
 
+    let keeps_credentials = job.has_private_network() || job.host_network;
+    let new_operator = || OperatorProcess::new(&cluster, &scenario, &job.operator, keeps_credentials);
     let run = async {
         if let Some(request) = &job.request {
-            let mut operator = OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
+            let mut operator = new_operator().await?;
             return check::execute(&cluster, &mut operator, &scenario, request).await;
         }
         if let Some(errand) = &job.errand {
-            let mut operator = OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
+            let mut operator = new_operator().await?;
             return errand.carry_out(&cluster, &mut operator, &scenario).await.map(|()| RunOutcome::default());
         }
         if !scenario.simulation.is_null() {
@@ -104,7 +117,7 @@ async fn work(job: &Job, folder: &Path, tasks: &mut Tasks) -> Result<RunOutcome>
             pod::refuse_simulated_calls(cluster.admin()).await?;
         }
         // Both make the certificates that all runs share.
-        OperatorProcess::new(&cluster, &scenario, &job.operator).await?;
+        new_operator().await?;
         cluster.write_kubeconfig(ADMIN, &scenario.namespace)?;
         state::save(&*cluster.store(), &state_file).await.map(|()| RunOutcome::default())
     };

@@ -2,7 +2,7 @@
 
 mod account;
 pub(crate) mod family;
-mod mounts;
+pub(crate) mod mounts;
 pub(crate) mod namespaces;
 mod ports;
 mod process;

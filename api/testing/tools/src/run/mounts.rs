@@ -169,13 +169,13 @@ fn resolved(path: &Path) -> PathBuf {
     path.ancestors().find_map(resolve).unwrap_or_else(|| path.into())
 }
 
-fn enter_namespaces() -> io::Result<()> {
+pub(crate) fn enter_namespaces() -> io::Result<()> {
     namespaces::enter(libc::CLONE_NEWNS)?;
     mount(Path::new("/"), Path::new("/"), libc::MS_REC | libc::MS_PRIVATE)
 }
 
 /// Shows a file or folder, with the mounts below it, at another path. Creates the mount point.
-fn bind(source: &Path, target: &Path) -> io::Result<()> {
+pub(crate) fn bind(source: &Path, target: &Path) -> io::Result<()> {
     if fs::metadata(source)?.is_dir() {
         fs::create_dir_all(target)?;
     } else if !target.exists() {

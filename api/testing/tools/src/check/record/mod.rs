@@ -11,7 +11,6 @@ use tokio::process::Command;
 pub(super) use self::interceptor::WriteRecorder;
 pub(super) use self::steps::Recording;
 use super::errand::{POLL_INTERVAL, RunningOperator};
-use super::processes;
 use crate::run::family;
 
 /// The user of the test. It has all rights.
@@ -24,7 +23,7 @@ pub(super) async fn run(operator: &mut RunningOperator<'_>, words: &[String], na
     let mut command = Command::new(program);
     // Standard output is for the report.
     command.args(arguments).stdin(Stdio::null()).stdout(std::io::stderr());
-    processes::set_environment(&mut command, &cluster.folder, &cluster.write_kubeconfig(TEST, namespace)?);
+    cluster.direct(&mut command, TEST, namespace)?;
 
     let mut child = family::spawn(&mut command)?;
     let status = loop {

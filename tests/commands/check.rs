@@ -1,5 +1,6 @@
 //! `kelson check` with an operator of a few lines of shell.
 
+mod everyday;
 mod project;
 
 use std::fs;

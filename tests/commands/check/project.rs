@@ -10,7 +10,7 @@ use crate::cluster::peer;
 use crate::commands::{User, succeeds};
 use crate::program::Program;
 
-const QUICK: &str = "--clean-runs 2 --quiet-period 100ms --patience 1s -o json";
+pub(super) const QUICK: &str = "--clean-runs 2 --quiet-period 100ms --patience 1s -o json";
 /// Asks its database through `exec` and over HTTP, and publishes the answers.
 const CALLER: &str = r#"kubectl get configmaps --watch -o name --field-selector metadata.name=order | while read -r _; do
   kubectl exec db -- sh -c 'dbctl backup | cat'
@@ -44,7 +44,7 @@ fn developer() -> Option<User> {
 
 /// Runs a command line that must end with `code`. Returns its output and its errors.
 #[track_caller]
-fn run(user: &User, line: &str, code: i32) -> (String, String) {
+pub(super) fn run(user: &User, line: &str, code: i32) -> (String, String) {
     let mut command = user.command(user.path("installed/bin/kelson"));
     command.args(&shlex::split(line).unwrap()[1..]);
     let mut check = Program::start_with_input("kelson check", &mut command).0;

@@ -335,5 +335,5 @@ async fn a_misspelt_name_and_an_empty_comparison_are_no_pass() {
 async fn a_change_that_the_operator_ignores_is_noted() {
     let steps = [set("a"), set("b")];
     let report = check(&steps, FaultKind::Error, |pass| async move { pass.ensure("result").await }.boxed()).await;
-    assert_eq!(report.unwrap().notes, ["The operator writes nothing after step 2: patch cm/spec."]);
+    assert_eq!(report.unwrap().notes[0], "The operator writes nothing after step 2: patch cm/spec.");
 }

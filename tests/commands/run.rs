@@ -120,6 +120,28 @@ fn calls_reach_the_process_until_it_or_the_command_is_killed() {
 }
 
 #[test]
+fn a_write_that_a_skipped_conversion_would_truncate_is_refused() {
+    let Some(operator) = Operator::install() else { return };
+    let kubectl = &operator.kubectl;
+    let version = |name: &str, field: &str| {
+        let schema = json!({"type": "object", "properties": {field: {"type": "integer", "default": 1}}});
+        json!({"name": name, "served": true, "storage": name == "v2", "schema": {"openAPIV3Schema": schema}})
+    };
+    let patch = json!({"spec": {"versions": [version("v1", "size"), version("v2", "replicas")]}});
+    kubectl.ok(&["patch", "crd", "things.example.com", "--type=merge", "-p", &patch.to_string()]);
+    operator.create(&operator.secret);
+    kubectl.until(&["get", "things"], "No resources");
+    operator.create("{apiVersion: example.com/v2, kind: Thing, metadata: {name: large}, replicas: 3}");
+    kubectl.until(CONVERSION, REMEDY);
+    operator.create("{apiVersion: example.com/v1, kind: Thing, metadata: {name: plain}}");
+
+    let old_version = "things.v1.example.com";
+    kubectl.ok(&["label", old_version, "plain", "a=b"]);
+    kubectl.fails(&["label", old_version, "large", "a=b"], "would lose fields");
+    kubectl.fails(&["patch", old_version, "plain", "--type=merge", "-p", r#"{"size":3}"#], "use example.com/v2");
+}
+
+#[test]
 fn a_client_that_does_not_read_loses_its_connection_and_the_route_stays() {
     let Some(operator) = Operator::install() else { return };
     operator.create(&operator.secret);

@@ -94,7 +94,7 @@ impl WebhookConverter {
     pub(crate) async fn skip_warning(&self) -> Option<String> {
         let destination = self.outbound.destination(self.target.as_ref().ok()?.server()).await;
         let Destination::Skipped(why) = destination else { return None };
-        Some(format!("the conversion webhook was skipped, so fields that differ between versions are lost: {why}"))
+        Some(format!("the conversion webhook was skipped, so fields that differ between versions are omitted: {why}"))
     }
 
     fn key(&self, text: &[u8], api_version: &str) -> CacheKey {

@@ -32,6 +32,7 @@ pub async fn apply(request: &ApiRequest<'_>) -> Answer {
             check_name(request, &new)?;
             if is_changed {
                 strategy::add_defaults(&served.resource, &mut new);
+                decode::check_skipped_conversion(request, Some(&current.object.value[..]), &new)?;
                 decode::to_storage(served, &mut new)?;
             } else {
                 // Neither a conversion nor the defaults of this version may turn it into a change.

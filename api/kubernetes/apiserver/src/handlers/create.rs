@@ -66,6 +66,7 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
         }
     }
     if !served.is_stored() {
+        decode::check_skipped_conversion(request, None, &value)?;
         decode::to_storage(served, &mut value)?;
         strategy::add_defaults(resource, &mut value);
     }

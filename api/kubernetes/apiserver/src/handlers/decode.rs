@@ -93,6 +93,37 @@ pub(super) fn has_defaults_of_storage(served: &Served) -> bool {
     served.resource.codec.is_none() && !served.is_stored() && !served.storage.resource.strategy.expires
 }
 
+/// Refuses a write that would lose fields of the new object or of the `stored` text, because no webhook converts them.
+pub(super) fn check_skipped_conversion(request: &ApiRequest<'_>, stored: Option<&[u8]>, new: &Value) -> ApiResult<()> {
+    let resource = &request.target.served.resource;
+    let is_skipped = request.notes.skips_conversion.load(Ordering::Relaxed);
+    let Some(codec) = resource.codec.as_ref().filter(|_| is_skipped) else { return Ok(()) };
+    // A field that a default restores is not lost.
+    let loses_fields = |object: &Value, from: &str, to: &str| {
+        let Some((own, other)) = codec.object_type(from).zip(codec.object_type(to)) else { return false };
+        let mut complete = object.clone();
+        own.prune_converted(&mut complete);
+        own.apply_defaults(&mut complete);
+        let mut converted = complete.clone();
+        other.prune_converted(&mut converted);
+        own.apply_defaults(&mut converted);
+        converted != complete
+    };
+    let old: Value = stored.and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default();
+    let old_version = old.get("apiVersion").and_then(Value::as_str).unwrap_or_default();
+    let version = resource.api_version();
+    let is_lossy = loses_fields(&old, old_version, &version) || loses_fields(new, &version, &codec.storage_version);
+    // The finalizers of a deleted object must be removable in any version.
+    if is_lossy && metadata_text(&old, "deletionTimestamp").is_empty() {
+        return Err(StatusError::bad_request(format!(
+            "this write would lose fields, because the conversion webhook is simulated: use {}, or start the webhook \
+             with `kelson run`",
+            codec.storage_version
+        )));
+    }
+    Ok(())
+}
+
 /// Converts an object of the requested version to the stored one.
 ///
 /// # Errors

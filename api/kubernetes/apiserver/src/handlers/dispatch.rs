@@ -1,5 +1,7 @@
 //! From a method and a path to the handler.
 
+use std::sync::atomic::Ordering;
+
 use futures_util::future::BoxFuture;
 use http::Method;
 use kelson_schema::versions;
@@ -60,7 +62,9 @@ pub(crate) async fn run(request: &ApiRequest<'_>) -> Answer {
         request.notes.warn_all(target.served.resource.deprecation_warning.clone());
     }
     if target.served.needs_webhook() {
-        request.notes.warn_all(target.served.conversion_warning().await);
+        let warning = target.served.conversion_warning().await;
+        request.notes.skips_conversion.store(warning.is_some(), Ordering::Relaxed);
+        request.notes.warn_all(warning);
     }
     if method == Method::HEAD && target.subresource != Some(Subresource::Proxy) {
         return Err(StatusError::method_not_allowed());

@@ -106,5 +106,6 @@ pub(super) fn record(
     if let Some(mut copy) = copy {
         field_manager::put_entries(new, field_manager::take_entries(&mut copy));
     }
+    decode::check_skipped_conversion(request, Some(&current.object.value[..]), new)?;
     decode::to_storage(served, new)
 }

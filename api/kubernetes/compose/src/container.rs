@@ -214,6 +214,7 @@ impl Converter<'_> {
         }
 
         if let Some(sysctls) = service.sysctls().present() {
+            self.note_at(&sysctls, "nodes reject pods with an unsafe sysctl that is not in their allowedUnsafeSysctls");
             let pairs = sysctls.pairs()?.into_iter();
             let sysctls = pairs.map(|(name, value)| json!({"name": name, "value": value.unwrap_or_default()}));
             *pod.security_context_mut().sysctls_mut() = sysctls.collect();

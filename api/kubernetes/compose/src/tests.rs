@@ -424,3 +424,46 @@ fn a_small_folder_becomes_a_config_map_with_its_paths() {
         serde_json::json!({"key": "file1", "path": "more/b.conf", "mode": 0o644})
     );
 }
+
+#[test]
+fn sysctls_name_the_setting_that_nodes_need() {
+    assert!(stack(&service("sysctls: [net.core.somaxconn=1024]")).has_note("allowedUnsafeSysctls"));
+}
+
+#[test]
+fn an_empty_entrypoint_removes_that_of_the_image() {
+    assert_eq!(stack(&service("entrypoint: []\ncommand: run")).container("web")["command"], json!(["run"]));
+}
+
+#[test]
+fn a_service_with_a_profile_is_deployed_only_if_that_is_selected() {
+    let text = service("profiles: [debug]");
+    assert_eq!(stack(&text).objects.len(), 1);
+    let selected = Options { environment: &|_| Some("a,debug".into()), ..options() };
+    convert(text.as_bytes(), &selected).unwrap().object("Deployment", "web");
+}
+
+#[test]
+fn pods_on_several_nodes_share_only_a_claim_that_allows_it() {
+    let text = service("volumes: ['data:/data']\ndeploy: {mode: global}") + "volumes: {data: {external: true}}";
+    let files = [(String::new(), text.into_bytes())];
+    let mut context = ConversionContext { has_several_nodes: true, ..ConversionContext::default() };
+    assert!(convert_with(Source::Files(&files), &options(), &context).unwrap_err().why.contains("ReadWriteMany"));
+    context.multi_node_claims.insert("data".into());
+    convert_with(Source::Files(&files), &options(), &context).unwrap();
+}
+
+#[test]
+fn the_file_modes_and_subpaths_of_a_swarm_are_kept() {
+    let inspected = json!([{"Spec": {"Name": "a", "TaskTemplate": {"ContainerSpec": {
+        "Image": "i",
+        "Mounts": [{"Source": "homes", "Target": "/home", "VolumeOptions": {"Subpath": "ann"}}],
+        "Secrets": [{"SecretName": "key", "File": {"Name": "key", "UID": "70", "GID": "0", "Mode": 0o400}}],
+    }}}}]);
+    let stacks = swarm_stacks(inspected.to_string().as_bytes(), "demo").unwrap();
+    let converted = convert_json(&stacks["demo"], &options()).unwrap();
+    let pod = &converted.object("Deployment", "a")["spec"]["template"]["spec"];
+    assert_eq!(pod["containers"][0]["volumeMounts"][0]["subPath"], "ann");
+    assert_eq!(pod["volumes"][1]["secret"]["items"][0]["mode"], 0o400);
+    assert_eq!(pod["securityContext"]["fsGroup"], 70);
+}

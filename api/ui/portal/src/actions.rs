@@ -12,7 +12,7 @@ use kelson_wire::url::format_url;
 use serde_json::{Value, json};
 
 use crate::access::Right;
-use crate::api::{JSON, MERGE_PATCH};
+use crate::api::{Api, JSON, MERGE_PATCH};
 use crate::format::count;
 use crate::reply::{Failure, Reply};
 use crate::request::Request;
@@ -180,19 +180,12 @@ pub async fn pods_of_node(subject: &Subject<'_>) -> Result<Vec<(Arc<Row>, Evicti
 /// Evicts all pods that do not belong to the node. Budgets may refuse some of them.
 async fn evict(subject: &Subject<'_>) -> Result<(), Failure> {
     let api = &subject.request.account.api;
-    let pods = subject.request.resources.find("", "pods").map(|pods| pods.collection("")).unwrap_or_default();
-    let root = pods.trim_end_matches("/pods").to_string();
     let rows = pods_of_node(subject).await?.into_iter().filter(|(_, eviction)| *eviction != Eviction::Stays);
     // Collected first: a stream of borrowing closures is not `Send`.
     let evictions: Vec<_> = rows
-        .map(|(row, _)| {
-            let path = format_url!(root, "/namespaces/{}/pods/{}/eviction", row.namespace, row.name);
-            async move {
-                let metadata = json!({"name": row.name, "namespace": row.namespace});
-                let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata});
-                let answer = api.send(Method::POST, &path, JSON, &eviction).await;
-                answer.err().filter(|error| error.code() != 404).map(|error| format!("{}: {error}", row.key()))
-            }
+        .map(|(row, _)| async move {
+            let answer = evict_pod(api, &row.namespace, &row.name, &row.uid).await;
+            answer.err().filter(|error| error.code() != 404).map(|error| format!("{}: {error}", row.key()))
         })
         .collect();
     let results: Vec<Option<String>> = stream::iter(evictions).buffer_unordered(EVICTIONS).collect().await;
@@ -205,4 +198,33 @@ async fn evict(subject: &Subject<'_>) -> Result<(), Failure> {
         "The node is cordoned, but {} could not be evicted. Try again when the budgets allow it. {shown}",
         count(blocked.len(), "pod")
     )))
+}
+
+/// The uid protects a successor with the same name, which a cached table may not show yet.
+async fn evict_pod(api: &Api, namespace: &str, name: &str, uid: &str) -> Result<(), ApiError> {
+    let path = format_url!("/api/v1/namespaces/{}/pods/{}/eviction", namespace, name);
+    let eviction = json!({
+        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace},
+        "deleteOptions": {"preconditions": {"uid": uid}},
+    });
+    api.send(Method::POST, &path, JSON, &eviction).await.map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use kelson_kube::{Config, Gateway, User};
+    use kelson_wire::model::ModelStore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_drain_spares_the_successor_of_a_pod() {
+        let gateway = Gateway::start(Arc::new(ModelStore::new()), Config::without_controllers()).await.unwrap();
+        let api = Api(gateway.transport(User::new("admin", &["system:masters"])));
+        let pod = json!({"metadata": {"name": "db-0"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+        let pod = api.send(Method::POST, "/api/v1/namespaces/default/pods", JSON, &pod).await.unwrap();
+
+        assert_eq!(evict_pod(&api, "default", "db-0", "earlier").await.unwrap_err().code(), 409);
+        evict_pod(&api, "default", "db-0", pod["metadata"]["uid"].as_str().unwrap()).await.unwrap();
+    }
 }

@@ -55,7 +55,8 @@ impl Cluster {
 
     /// `path` is a name, or `NAME/status`.
     async fn patch(&self, resource: &Gvr, path: &str, patch: Value) {
-        self.client.patch::<Value>(resource, "default", path, "", PatchKind::Merge, &patch).await.unwrap();
+        let (name, subresource) = path.split_once('/').unwrap_or((path, ""));
+        self.client.patch::<Value>(resource, "default", name, subresource, PatchKind::Merge, &patch).await.unwrap();
     }
 
     pub async fn add_node(&self, name: &str, address: &str) {

@@ -88,7 +88,8 @@ current-context: work
     let read = || -> serde_yaml_ng::Value {
         serde_yaml_ng::from_str(&std::fs::read_to_string(&file).expect("a kubeconfig")).expect("YAML")
     };
-    let before = read();
+    let mut before = read();
+    before["current-context"] = "".into();
     let mut cluster = Cluster::dev(1, &["--kubeconfig", &file.display().to_string()]);
     let during = read();
     assert_eq!((&during["users"][0], during["current-context"].as_str()), (&before["users"][0], Some("kelson")));

@@ -106,7 +106,8 @@ fn a_file_describes_pools_and_objects_and_the_cluster_outlives_its_region() {
     runtime.block_on(client.get::<Value>(&Gvr::PODS, "shop", "web")).expect("the pod");
 
     succeeds(&mut user.kelson("cluster delete --all"));
-    assert_eq!(parsed(&std::fs::read_to_string(user.path("config")).expect("the kubeconfig")), parsed(THEIRS));
+    let unset = THEIRS.replace("current-context: work", "current-context: ''");
+    assert_eq!(parsed(&std::fs::read_to_string(user.path("config")).expect("the kubeconfig")), parsed(&unset));
     assert_eq!(user.traces(), Vec::<String>::new());
 }
 

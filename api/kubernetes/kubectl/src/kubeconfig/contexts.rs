@@ -1,7 +1,8 @@
 //! The context of a cluster in a kubeconfig that has others: added, and taken out again.
 //!
-//! An added context has an extension with the context that was current before it. So that one becomes current again,
-//! in whatever order and by whatever process the added ones are removed.
+//! An added context has an extension with the context that was current before it. So that one is known in whatever
+//! order the added ones are removed. It becomes current again only if it belongs to a local region: any other may be
+//! a production cluster, which must not get the commands that were meant for the removed one.
 
 use std::path::{Path, PathBuf};
 
@@ -14,8 +15,10 @@ use super::file::{Lock, parse, read, write};
 
 /// Name of the extension with the context that was current before.
 const PREVIOUS: &str = "kelson.dev/previous-context";
-/// Starts of the user names in Kelson's kubeconfigs.
-const OWN_USERS: [&str; 3] = ["kelson-admin", "clusterUser_", "clusterAdmin_"];
+/// Prefix of the user name in the kubeconfigs of `kelson dev` and of servers.
+const ADMIN_USER: &str = "kelson-admin";
+/// Prefixes of the user names in the kubeconfigs of a region's clusters.
+const REGION_USERS: [&str; 2] = ["clusterUser_", "clusterAdmin_"];
 
 /// A context that was added to a file. It is taken out again when this is dropped.
 pub struct AddedContext {
@@ -247,8 +250,12 @@ fn is_local(server: &str) -> bool {
 }
 
 fn has_own_user(entry: &Entry) -> bool {
+    has_region_user(entry) || entry.context().user().is_some_and(|user| user.starts_with(ADMIN_USER))
+}
+
+fn has_region_user(entry: &Entry) -> bool {
     let user = entry.context().user().unwrap_or_default();
-    OWN_USERS.iter().any(|own| user.starts_with(own))
+    REGION_USERS.iter().any(|own| user.starts_with(own))
 }
 
 /// Adds entries, in the places of those with the same names.
@@ -290,8 +297,19 @@ fn remove(config: &mut Config, is_removed: impl Fn(&Entry) -> bool) -> RemovedCo
         config.users_mut().retain(|user| !uses(&orphans, user) || uses(&kept, user));
     }
 
-    let new = current(config).filter(|name| current(&before) != Some(name));
-    RemovedContexts { names, current: new.map(String::from) }
+    let mut new = current(config).filter(|name| current(&before) != Some(name)).map(String::from);
+    if let Some(previous) = new.take_if(|name| !is_of_local_region(config, name)) {
+        tracing::warn!("the current context is unset; to switch back, run `kubectl config use-context {previous}`");
+        config.set_current_context("");
+    }
+    RemovedContexts { names, current: new }
+}
+
+fn is_of_local_region(config: &Config, name: &str) -> bool {
+    find(config.contexts(), name).is_some_and(|entry| {
+        let cluster = entry.context().cluster().and_then(|name| find(config.clusters(), name));
+        has_region_user(entry) && cluster.and_then(|entry| entry.cluster().server()).is_some_and(is_local)
+    })
 }
 
 /// Makes everything that refers to the context `name` refer to the context that was current before it.

@@ -42,7 +42,8 @@ fn a_context_comes_and_goes_and_nothing_else_changes() {
     let link = folder.path().join("config");
     std::fs::write(&real, THEIRS).unwrap();
     symlink("real", &link).unwrap();
-    let before = parsed(&real);
+    let mut before = parsed(&real);
+    before["current-context"] = "".into();
     let stale = add(&link, &ours("kelson", 1)).unwrap();
     let added = add(&link, &ours("kelson", 2)).unwrap();
     let during = parsed(&real);
@@ -58,19 +59,35 @@ fn a_context_comes_and_goes_and_nothing_else_changes() {
 }
 
 #[test]
-fn the_context_of_before_is_current_again_after_any_order_of_removals() {
+fn a_local_test_cluster_is_current_again_after_any_order_of_removals() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("config");
     let cluster = |number: u16| ours(&format!("c{number}"), number);
     for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1], [2, 1, 3]] {
         std::fs::write(&file, THEIRS).unwrap();
+        add(&file, &cluster(9)).unwrap().keep();
         let before = parsed(&file);
         for number in [1, 2, 3, 1] {
             add(&file, &cluster(number)).unwrap().keep();
         }
         let removed = order.map(|number| remove_cluster(&file, &cluster(number)).unwrap());
-        assert_eq!(removed[2], RemovedContexts { names: vec![format!("c{}", order[2])], current: Some("work".into()) });
+        assert_eq!(removed[2], RemovedContexts { names: vec![format!("c{}", order[2])], current: Some("c9".into()) });
         assert_eq!(parsed(&file), before, "{order:?}");
+    }
+}
+
+#[test]
+fn no_other_cluster_becomes_current() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("config");
+    let tunnel = THEIRS.replace("10.1.2.3", "127.0.0.1");
+    let aks = ours("work", 443).replace("127.0.0.1", "work.invalid");
+    let server = ours("work", 6443).replace("clusterUser_default_work", "kelson-admin");
+    for theirs in [THEIRS, &*tunnel, &*aks, &*server] {
+        std::fs::write(&file, theirs).unwrap();
+        add(&file, &ours("a", 1)).unwrap().keep();
+        assert_eq!(remove_cluster(&file, &ours("a", 1)).unwrap().current, None, "{theirs}");
+        assert_eq!(parsed(&file)["current-context"], "", "{theirs}");
     }
 }
 

@@ -214,10 +214,12 @@ def check_restart(user: User) -> None:
     assert user.get("pod late -n work")["spec"]["nodeSelector"] == {"kelson.dev/placement": "simulated"}
 
     say("restarted and new nodes have the loaded images, and the ports work again")
+    user.kelson("cluster exec mixed --node main -- mkdir -p /data/kept")
     user.kelson("cluster stop mixed")
     user.kelson("cluster export-logs mixed stopped")
     assert "serving" in Path("stopped/containers.log").read_text()
     user.kelson("cluster start mixed")
+    user.kelson("cluster exec mixed --node main -- test -d /data/kept")
     user.kelson("cluster scale mixed --nodepool real --nodes 2")
     assert [word_of(user, "app:dev", node) for node in ("main", "main-2")] == ["second"] * 2
     assert until("the node port", lambda: fetch("127.0.0.1:8080")) == "mounted"

@@ -46,6 +46,11 @@ impl ClusterFolder {
         self.vms().join("roots")
     }
 
+    /// The files that the nodes of a test cluster keep for their next boot.
+    pub fn saved_roots(&self) -> PathBuf {
+        self.vms().join("saved")
+    }
+
     /// The content of each volume.
     pub fn disks(&self) -> PathBuf {
         self.vms().join("disks")

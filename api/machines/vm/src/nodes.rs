@@ -14,7 +14,7 @@ use crate::archives::{Archive, Archives};
 use crate::folder::{ClusterFolder, NODE_FOLDER};
 
 /// File in the root of a VM with its [`BootRecord`].
-const BOOT_RECORD: &str = "boot.json";
+pub(crate) const BOOT_RECORD: &str = "boot.json";
 /// Longest time until a booting node has imported the earlier archives, and for one further import.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -8,7 +8,7 @@ use crate::settings::BootSettings;
 use crate::syscall::{bind, mount};
 
 /// The folder in the root of a node that has the changes of the shared folders.
-const LAYERS: &str = "var/lib/kelson/layers";
+pub const LAYERS: &str = "var/lib/kelson/layers";
 
 /// Shows a file or folder of the machine at the same path in a node that has not switched to its root yet.
 ///

@@ -7,6 +7,7 @@ use kelson_common::file::{replace_private, unless_absent};
 
 use crate::cgroup;
 use crate::folder::{ClusterFolder, remove_folder};
+use crate::guest::saved_root::SavedRoot;
 use crate::network::namespace::NetworkNamespace;
 use crate::network::{bridge, machine_rules};
 
@@ -22,7 +23,7 @@ pub fn claim_network(folder: &ClusterFolder) -> Result<()> {
     replace_private(&file, "").with_context(|| format!("cannot write {}", file.display()))
 }
 
-/// Removes processes, control groups, links, routes, rules and root file systems. Disks stay.
+/// Removes processes, control groups, links, routes, rules and root file systems. Disks and saved files stay.
 pub async fn remove(folder: &ClusterFolder) -> Result<()> {
     let file = folder.claims();
     let Some(text) = unless_absent(std::fs::read(&file))? else { return Ok(()) };
@@ -36,6 +37,10 @@ pub async fn remove(folder: &ClusterFolder) -> Result<()> {
     // The link goes first: it must not be there without its rules.
     NetworkNamespace::MACHINE.delete_link(&machine_rules::link(&folder.uid())).await?;
     machine_rules::replace(&folder.uid(), &[]).await?;
+    for root in unless_absent(std::fs::read_dir(folder.roots()))?.into_iter().flatten() {
+        let root = root?;
+        SavedRoot::of(folder, root.file_name()).save(&root.path())?;
+    }
     remove_folder(&folder.roots()).await?;
     Ok(std::fs::remove_file(file)?)
 }

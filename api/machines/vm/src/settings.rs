@@ -9,6 +9,7 @@ use kelson_clusters::test_cluster::{PoolProfile, TestProfile};
 use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Hierarchy;
+use crate::folder::ClusterFolder;
 
 /// The line with which a supervisor confirms a plan, and a VM its boot. Any other line is an error message.
 pub const READY: &str = "ready";
@@ -60,9 +61,14 @@ pub struct BootSettings {
 }
 
 impl BootSettings {
-    /// The administrator's kubeconfig on the machine. It is in the cluster's folder, as `vms/disks` is.
+    /// The cluster's folder on the machine, which contains `vms/disks`.
+    pub fn cluster_folder(&self) -> ClusterFolder {
+        ClusterFolder(self.disks.join("../.."))
+    }
+
+    /// The administrator's kubeconfig on the machine.
     pub fn admin_kubeconfig(&self) -> PathBuf {
-        self.disks.join("../../kubeconfig")
+        self.cluster_folder().0.join("kubeconfig")
     }
 
     /// The settings of the VM's pool.

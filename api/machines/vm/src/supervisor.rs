@@ -23,6 +23,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::archives::Archives;
 use crate::cgroup::{self, ClusterGroups, Limits};
 use crate::folder::{ClusterFolder, remove_folder};
+use crate::guest::saved_root::SavedRoot;
 use crate::machines::{Machines, unless_absent};
 use crate::network::members::{MemberRecord, MemberRole};
 use crate::network::namespace::NetworkNamespace;
@@ -204,6 +205,10 @@ impl Supervisor {
             }
         }
         for name in gone {
+            // A repair reboots a VM by changing its creation time, so only the name counts here.
+            if plan.vms.iter().all(|vm| vm.node.name != name) {
+                SavedRoot::of(&self.folder, &name).discard().await?;
+            }
             self.remove(&name).await.with_context(|| format!("the VM {name} does not end"))?;
             // The token has a short life, and the Node's deletion ends the certificate.
             if let Err(error) = delete_node_tokens(&client, &name).await {
@@ -272,6 +277,9 @@ impl Supervisor {
         let mut image = settings.image.for_version(&vm.version);
         image.archives.extend(archives.of_node(name));
 
+        if settings.profile.has_real_nodes() {
+            SavedRoot::of(&self.folder, name).enable()?;
+        }
         let token = create_node_token(client, TOKEN_LIFE, name).await?;
         mark_booting(client, name).await?;
         let network = Arc::new(NetworkNamespace::create()?);
@@ -347,7 +355,9 @@ impl Supervisor {
         } else {
             self.router.disconnect(slot).await?;
         }
-        remove_folder(&self.folder.roots().join(name)).await?;
+        let root = self.folder.roots().join(name);
+        SavedRoot::of(&self.folder, name).save(&root)?;
+        remove_folder(&root).await?;
         self.vms.remove(name);
         Ok(())
     }

@@ -5,6 +5,7 @@ pub mod disks;
 mod paths;
 pub mod root;
 mod root_folder;
+pub mod saved_root;
 
 use std::path::Path;
 use std::process::Command;

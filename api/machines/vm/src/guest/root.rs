@@ -3,7 +3,8 @@
 //! accidents, not attacks: such a volume reaches containerd's socket and `/proc/sys`, and so gives root on the machine.
 
 use std::collections::BTreeSet;
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use kelson_common::sort;
 use super::disks::DISK_FOLDER;
 use super::paths::{self, PLUGIN_FOLDER};
 use super::root_folder::Root;
+use super::saved_root::SavedRoot;
 use crate::cgroup::{UNIFIED, parse_processors};
 use crate::folder::NODE_FOLDER;
 use crate::mirrors::{self, REGISTRY_FOLDER};
@@ -73,6 +75,10 @@ const KERNEL_SETTINGS: [&str; 6] = [
 pub fn enter(settings: &BootSettings) -> Result<VmImage> {
     let root = Root(&settings.root);
     std::fs::set_permissions(root.0, Permissions::from_mode(0o755))?;
+    let saved = SavedRoot::of(&settings.cluster_folder(), &settings.vm.node.name);
+    saved.restore_layers(root.0)?;
+    // Files cannot be renamed across mounts. This descriptor keeps showing the folder without the following ones.
+    let unmounted = File::open(root.0)?;
     bind(root.0, root.0, false)?;
     for folder in ["/run", "/dev", &format!("{NODE_FOLDER}/run")] {
         mount("tmpfs", &root.at(folder), "mode=755")?;
@@ -109,6 +115,8 @@ pub fn enter(settings: &BootSettings) -> Result<VmImage> {
         ensure!(is_inside(root.0, &target), "{} leads through a link: mount at its target", mount.node_path.display());
         bind(&mount.host_path, &target, mount.read_only)?;
     }
+    saved.restore(Path::new(&format!("/proc/self/fd/{}", unmounted.as_raw_fd())))?;
+    drop(unmounted);
     switch_root(root.0).context("cannot switch to the root of the VM")?;
     std::fs::write("/proc/sys/kernel/hostname", &settings.vm.node.name).context("cannot set the host name")?;
     Ok(VmImage { program_folders, archives })

@@ -19,8 +19,6 @@ PACKAGES = {
         examples/kind/kind_with_config examples/parallel_features examples/predefined_env_funcs examples/real_cluster
         examples/skip_flags examples/wait_for_resources examples/watch_resources""",
 }
-# These update a new Deployment without a retry, and get a conflict whenever its controller writes first.
-RACY_TESTS = {("klient/k8s/resources", "TestUpdate"), ("klient/k8s/resources", "TestUpdateStatus")}
 # Three examples always install this release, and then use the `kind` on the PATH.
 KIND = "sigs.k8s.io/kind@v0.17.0"
 # Runs a test program after the line that the manual adds to a project. $0 is Kelson.
@@ -59,7 +57,7 @@ def main() -> bool:
             if re.search(options.packages, path):
                 prepare(workspace, version)
                 package = Package(path, workspace, MODULE, path)
-                if tests := [test for test in runner.pending(package) if (path, test) not in RACY_TESTS]:
+                if tests := runner.pending(package):
                     batches.append(Batch(package, tests, ["sh", "-c", WITH_TOOLS, options.kelson.resolve()]))
 
     runner.run(batches, options.jobs)

@@ -36,6 +36,9 @@ use planner::{NewSet, ReplicaSetPlan};
 const INTERVAL: Duration = Duration::from_millis(20);
 /// Runs without a pause: for a new spec, and for the events of the writes that follow from it.
 const BURST_OF_RUNS: u32 = 4;
+/// Clients update a Deployment right after creating it, without a retry. That works on Kubernetes, whose controller
+/// is slower than they are. Without this delay, the first status often causes a conflict for them.
+const FIRST_RUN_DELAY: Duration = Duration::from_millis(30);
 
 /// The Deployment controller.
 pub(crate) struct Deployments {
@@ -62,7 +65,11 @@ impl Deployments {
             dropped_fields: DroppedFields::default(),
             events: Events::new(&context.client, "deployment-controller"),
         });
-        this.on_change(&context.deployments, |this, delta| this.queue.add(delta.latest().metadata.key().into()));
+        this.on_change(&context.deployments, |this, delta| {
+            let is_new = delta.old.is_none() && delta.latest().status.observed_generation == 0;
+            let delay = if is_new { FIRST_RUN_DELAY } else { Duration::ZERO };
+            this.queue.add_after(delta.latest().metadata.key().into(), delay);
+        });
         this.on_change(&context.replica_sets, Self::set_changed);
         this.on_change(&context.pods, |this, delta| {
             // Only the strategy `Recreate` depends on pods. All others depend on the ReplicaSets.

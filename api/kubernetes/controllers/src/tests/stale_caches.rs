@@ -5,6 +5,7 @@ use kelson_wire::kube::{Body, BoxError, Keyed, ListParams, Transport};
 
 use super::*;
 use crate::context::ControllerContext;
+use crate::controller::Queued;
 use crate::deployment::Deployments;
 use crate::job::Jobs;
 use crate::namespace::Namespaces;
@@ -99,6 +100,20 @@ async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
     refresh(client, &Gvr::PODS, &context.pods).await;
     let outcome = controller.sync(&key).await;
     assert_eq!(list(client, &Gvr::PODS).await.len(), 1, "{outcome:?}");
+}
+
+#[tokio::test]
+async fn the_creator_of_a_deployment_has_time_to_update_it() {
+    let context = context().await;
+    let controller = Deployments::new(&context);
+    create(&context.client, &Gvr::DEPLOYMENTS, deployment(1)).await;
+
+    let start = Instant::now();
+    tokio::select! {
+        () = context.deployments.clone().run(context.client.clone()) => panic!("the informer has ended"),
+        key = tokio::time::timeout(Duration::from_secs(10), controller.queue().next()) => assert!(key.is_ok()),
+    }
+    assert!(start.elapsed() >= Duration::from_millis(25));
 }
 
 #[tokio::test]

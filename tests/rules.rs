@@ -288,7 +288,7 @@ fn lines_and_lookups(text: &str) -> (usize, usize) {
     (code.len(), code.iter().map(|line| lookup.find_iter(line).count()).sum())
 }
 
-fn is_test(path: &str) -> bool {
+pub fn is_test(path: &str) -> bool {
     path.split(['/', '.']).any(|part| part == "tests" || part == "fuzz")
 }
 

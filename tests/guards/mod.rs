@@ -3,6 +3,7 @@
 mod names;
 mod pod_writes;
 mod redirects;
+mod url_rule;
 
 use serde_json::Value;
 

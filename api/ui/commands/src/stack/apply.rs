@@ -7,6 +7,7 @@ use kelson_compose::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
 use kelson_objects::Object;
 use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
+use kelson_wire::url::label_equals;
 use serde_json::{Map, Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -33,7 +34,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// Selects the objects of a stack.
 pub fn of_stack(stack: &str) -> ListParams {
-    let label_selector = format!("{STACK_LABEL}={stack},{}={}", MANAGED_LABEL.0, MANAGED_LABEL.1);
+    let label_selector = [label_equals(STACK_LABEL, stack), label_equals(MANAGED_LABEL.0, MANAGED_LABEL.1)].join(",");
     ListParams { label_selector, ..ListParams::default() }
 }
 

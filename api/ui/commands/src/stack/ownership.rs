@@ -3,7 +3,8 @@
 use anyhow::Result;
 use kelson_compose::{MANAGED_LABEL, STACK_LABEL};
 use kelson_objects::documents::{ApiGroupList, ApiResourceList, PartialObjectMetadata, PartialObjectMetadataList};
-use kelson_wire::kube::Client;
+use kelson_wire::kube::{Client, GroupVersion};
+use kelson_wire::url::format_url;
 
 /// Kinds whose dependents the garbage collector deletes after the objects of a stack.
 const OWNER_KINDS: [&str; 7] = ["Deployment", "ReplicaSet", "DaemonSet", "Job", "Pod", "Service", "Endpoints"];
@@ -21,7 +22,7 @@ pub(super) async fn remaining_object(client: &Client, stack: &str) -> Result<Opt
     let groups: ApiGroupList = client.get_path("/apis", &[]).await?;
     let versions = groups.groups().iter().flat_map(|group| group.versions());
     let mut roots = vec!["/api/v1".to_owned()];
-    roots.extend(versions.map(|version| format!("/apis/{}", version.group_version())));
+    roots.extend(versions.map(|version| GroupVersion::parse(version.group_version()).path()));
     for root in roots {
         let served: ApiResourceList = client.get_path(&root, &[]).await?;
         for resource in served.resources() {
@@ -30,7 +31,7 @@ pub(super) async fn remaining_object(client: &Client, stack: &str) -> Result<Opt
             if !resource.namespaced() || !is_stored || is_event {
                 continue;
             }
-            let path = format!("{root}/namespaces/{stack}/{}", resource.name());
+            let path = format_url!(root, "/namespaces/{}/{}", stack, resource.name());
             let list: PartialObjectMetadataList = client.get_path(&path, &[]).await?;
             if let Some(object) = list.items().iter().find(|object| !is_disposable(resource.kind(), object, stack)) {
                 return Ok(Some(format!("{}/{}", resource.kind().to_lowercase(), object.metadata().name())));

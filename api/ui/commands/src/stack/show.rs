@@ -9,6 +9,7 @@ use kelson_objects::apps::{DaemonSet, Deployment};
 use kelson_objects::batch::Job;
 use kelson_objects::core::{Pod, Service, ServicePort};
 use kelson_wire::kube::{Client, Gvr, ListParams};
+use kelson_wire::url::label_equals;
 use serde_json::Value as Json;
 
 use super::apply::of_stack;
@@ -52,8 +53,7 @@ fn port_text(port: &ServicePort) -> String {
 
 /// `docker stack ls`.
 pub async fn stacks(client: &Client) -> Result<Listing> {
-    let params =
-        ListParams { label_selector: format!("{}={}", MANAGED_LABEL.0, MANAGED_LABEL.1), ..ListParams::default() };
+    let params = ListParams { label_selector: label_equals(MANAGED_LABEL.0, MANAGED_LABEL.1), ..ListParams::default() };
     let mut services: BTreeMap<String, usize> = BTreeMap::new();
     for gvr in KINDS {
         for object in client.list::<Deployment>(&gvr, "", &params).await?.items {
@@ -89,7 +89,7 @@ pub async fn services(client: &Client, stack: &str) -> Result<Listing> {
 
 /// `docker stack ps`.
 pub async fn tasks(client: &Client, stack: &str) -> Result<Listing> {
-    let params = ListParams { label_selector: format!("{STACK_LABEL}={stack}"), ..ListParams::default() };
+    let params = ListParams { label_selector: label_equals(STACK_LABEL, stack), ..ListParams::default() };
     let pods = client.list::<Pod>(&Gvr::PODS, stack, &params).await?.items;
     ensure!(!pods.is_empty(), "there are no tasks of a stack {stack}");
     let mut rows = Vec::new();

@@ -60,6 +60,11 @@ fn the_ca_of_a_local_cluster_keeps_its_key_and_becomes_valid() {
 
         let config = Kubeconfig::load(&file).expect("a kubeconfig");
         assert_eq!(key_of(&config.certificate_authority), key_of(planted.as_bytes()), "{years} years");
+        let expiry = |pem: &[u8]| CertificateContents::parse(&pem_blocks(pem)[0].der).expect("a certificate").not_after;
+        for name in ["admin.crt", "apiserver.crt"] {
+            let certificate = std::fs::read(folder.path().join("data/pki").join(name)).expect("a file");
+            assert_eq!(expiry(&certificate), expiry(&config.certificate_authority), "{name}");
+        }
         let client = crate::servers::client(&config);
         runtime.block_on(client.get::<serde_json::Value>(&Gvr::NAMESPACES, "", "default")).expect("access");
     }

@@ -109,11 +109,15 @@ impl KeyFiles {
 
     /// Makes these the files of a folder. One that has them already stays, so that a start needs no free disk space.
     pub fn write(&self, folder: &Path) -> Result<()> {
-        if std::fs::read_to_string(folder.join("ca.key")).ok().as_ref() != self.0.get("ca.key") {
+        let is_current = |name: &str| std::fs::read_to_string(folder.join(name)).ok().as_ref() == self.0.get(name);
+        if !is_current("ca.key") {
             unless_absent(std::fs::remove_dir_all(folder))?;
         }
         std::fs::create_dir_all(folder)?;
-        let written = self.0.iter().try_for_each(|(name, text)| update_private(&folder.join(name), text));
+        // A member extends its own copy of the administrator's certificate.
+        let keeps_admin = is_current("admin.key");
+        let mut files = self.0.iter().filter(|(name, _)| !(keeps_admin && name.as_str() == "admin.crt"));
+        let written = files.try_for_each(|(name, text)| update_private(&folder.join(name), text));
         written.with_context(|| format!("cannot write to {}", folder.display()))
     }
 
@@ -153,6 +157,18 @@ impl KeyFiles {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_restart_keeps_an_extended_certificate() {
+        let keys = KeyFiles::default().rotated(Rotations::default(), Rotations::default()).unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let start = || {
+            keys.write(folder.path()).unwrap();
+            Authority::open(folder.path()).unwrap().client("admin", "kubernetes-admin", &["system:masters"]).unwrap()
+        };
+        let first = start();
+        assert_eq!(start().certificate, first.certificate);
+    }
 
     #[test]
     fn keys_change_only_with_their_rotation() {

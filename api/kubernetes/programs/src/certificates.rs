@@ -145,9 +145,10 @@ impl Certificates {
         Ok(())
     }
 
-    /// The administrator's kubeconfig.
+    /// The administrator's kubeconfig. It lasts as long as the CA, because a region manages its clusters with it.
     pub fn admin(&self) -> Result<String> {
-        Ok(kubeconfig(&self.server(), self.ca_pem(), &self.authority.admin()?))
+        let identity = self.authority.client("admin", "kubernetes-admin", &["system:masters"])?;
+        Ok(kubeconfig(&self.server(), self.ca_pem(), &identity))
     }
 
     /// The kubeconfig of another user with all rights. `name` is also that of its files.

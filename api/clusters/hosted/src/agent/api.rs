@@ -35,7 +35,7 @@ pub async fn serve(agent: Arc<Agent>) -> Result<()> {
     let authority = Authority::open(&folder)?;
 
     let serving = Listener::new(rpc::listen(port::AGENT).await?, rpc::MAX_CONNECTIONS).serve(|stream: TcpStream, _| {
-        // This renews the certificate in a pod that lives for a year. Connections are rare.
+        // This renews a certificate that is about to expire. Connections are rare.
         let tls = authority.server(&[], Ipv4Addr::LOCALHOST.into()).and_then(|own| authority.server_tls(&own));
         let agent = agent.clone();
         async move {

@@ -24,19 +24,22 @@ const CLUSTER_CA: &str = "kelson-ca";
 const PROXY_CA: &str = "kelson-front-proxy-ca";
 /// How long the authority is valid.
 const CA_LIFE: Duration = Duration::days(3650);
-/// How long what it signs is valid.
-const LEAF_LIFE: Duration = Duration::days(365);
+/// The shortest lifetime of a certificate that it issues.
+const MIN_LEAF_LIFE: Duration = Duration::days(365);
 /// With less than this left, a certificate is made anew.
 const RENEW_BEFORE: Duration = Duration::days(30);
 /// Certificates are valid from a little before they are made, for clocks that are behind.
 const SKEW: Duration = Duration::hours(1);
 
 /// The cluster's certificate authority.
+///
+/// Processes load their certificates once, so these last as long as the authority, except for [`Authority::admin`].
 pub struct Authority {
     /// `None`: nothing is written to disk.
     directory: Option<PathBuf>,
     certificate: String,
     der: CertificateDer<'static>,
+    not_after: OffsetDateTime,
     issuer: Mutex<Issuer<'static, KeyPair>>,
 }
 
@@ -102,7 +105,8 @@ impl Authority {
         let issuer =
             Issuer::from_ca_cert_pem(&identity.certificate, key).map_err(bad("the authority's certificate"))?;
         let der = der(&identity.certificate)?;
-        Ok(Authority { directory, certificate: identity.certificate, der, issuer: Mutex::new(issuer) })
+        let not_after = validity(&identity.certificate).map_or(OffsetDateTime::UNIX_EPOCH, |period| period.end);
+        Ok(Authority { directory, certificate: identity.certificate, der, not_after, issuer: Mutex::new(issuer) })
     }
 
     /// The authority's certificate, PEM: what clients trust.
@@ -133,12 +137,14 @@ impl Authority {
         self.identity(file, CertificateSpec { name, groups, hosts: &[], usages })
     }
 
-    /// The administrator's client certificate.
+    /// The administrator's client certificate for handing out. A new one is valid for a year.
     ///
     /// # Errors
     /// If it cannot be signed or written.
     pub fn admin(&self) -> Result<Identity, Error> {
-        self.client("admin", "kubernetes-admin", &["system:masters"])
+        let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        let wanted = CertificateSpec { name: "kubernetes-admin", groups: &["system:masters"], hosts: &[], usages };
+        self.identity_until("admin", wanted, OffsetDateTime::now_utc())
     }
 
     /// A kubelet's serving certificate, for the addresses at which it is reached.
@@ -178,31 +184,55 @@ impl Authority {
     }
 
     fn identity(&self, file: &str, wanted: CertificateSpec<'_>) -> Result<Identity, Error> {
+        self.identity_until(file, wanted, self.not_after)
+    }
+
+    /// Returns a stored or new certificate that is valid at least until `end`.
+    fn identity_until(&self, file: &str, wanted: CertificateSpec<'_>, end: OffsetDateTime) -> Result<Identity, Error> {
         if let Some(directory) = &self.directory
             && let Some(identity) = file::load(directory, file)?
             && self.still_fits(&identity, &wanted)
         {
-            return Ok(identity);
+            if validity(&identity.certificate).is_some_and(|period| period.end >= end) {
+                return Ok(identity);
+            }
+            let extended = self.extend(&identity, wanted, end)?;
+            // The directory may be read-only, and the stored certificate is still valid.
+            if let Err(error) = file::store(directory, file, &extended) {
+                tracing::warn!(%error, "cannot save an extended certificate: make the directory writable");
+            }
+            return Ok(extended);
         }
-        let identity = self.sign(&wanted)?;
+        let key = KeyPair::generate().map_err(bad("a key"))?;
+        let identity = Identity { certificate: self.sign(&wanted, &key, end)?, key: key.serialize_pem() };
         if let Some(directory) = &self.directory {
             file::store(directory, file, &identity)?;
         }
         Ok(identity)
     }
 
-    fn sign(&self, wanted: &CertificateSpec<'_>) -> Result<Identity, Error> {
+    /// Signs a certificate again. It keeps its key and all its hosts, since other processes may share the files.
+    fn extend(&self, stored: &Identity, wanted: CertificateSpec<'_>, end: OffsetDateTime) -> Result<Identity, Error> {
+        let text = der(&stored.certificate)?;
+        let (_, certificate) = X509Certificate::from_der(&text).map_err(bad("a certificate"))?;
+        let stored_hosts = hosts_of(&certificate);
+        let hosts: Vec<&str> = stored_hosts.iter().map(String::as_str).collect();
+        let spec = CertificateSpec { name: wanted.name, groups: wanted.groups, hosts: &hosts, usages: wanted.usages };
+        let key = key_pair(&stored.key).map_err(bad("a key"))?;
+        Ok(Identity { certificate: self.sign(&spec, &key, end)?, key: stored.key.clone() })
+    }
+
+    fn sign(&self, wanted: &CertificateSpec<'_>, key: &KeyPair, end: OffsetDateTime) -> Result<String, Error> {
         let hosts: Vec<String> = wanted.hosts.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(hosts).map_err(bad("a host name"))?;
         params.distinguished_name = subject(wanted.name, wanted.groups)?;
         params.not_before = OffsetDateTime::now_utc() - SKEW;
-        params.not_after = OffsetDateTime::now_utc() + LEAF_LIFE;
+        params.not_after = end.max(OffsetDateTime::now_utc() + MIN_LEAF_LIFE);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = wanted.usages.clone();
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(bad("a key"))?;
-        let certificate = params.signed_by(&key, &*self.issuer.lock()).map_err(bad("a certificate"))?;
-        Ok(Identity { certificate: certificate.pem(), key: key.serialize_pem() })
+        let certificate = params.signed_by(key, &*self.issuer.lock()).map_err(bad("a certificate"))?;
+        Ok(certificate.pem())
     }
 
     /// Whether a certificate from an earlier start says what is wanted now.

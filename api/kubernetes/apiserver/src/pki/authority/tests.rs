@@ -112,3 +112,37 @@ fn a_key_in_sec_1_is_the_same_key() {
     let identity = Identity { key, ..identity };
     assert!(has_its_key(&identity) && Authority::from_identity(identity, None).is_ok());
 }
+
+fn expiry(certificate: &str) -> OffsetDateTime {
+    validity(certificate).unwrap().end
+}
+
+#[test]
+fn certificates_of_processes_last_as_long_as_the_authority() {
+    let authority = Authority::ephemeral().unwrap();
+    for identity in [
+        authority.server(&[], "10.96.0.1".parse().unwrap()),
+        authority.client("a", "a", &[]),
+        authority.kubelet("a", "a", &["127.0.0.1"]),
+        authority.peer("a", "a", &["127.0.0.1"]),
+    ] {
+        assert_eq!(expiry(&identity.unwrap().certificate), expiry(authority.certificate()));
+    }
+    let admin = authority.admin().unwrap();
+    assert!(expiry(&admin.certificate) <= OffsetDateTime::now_utc() + Duration::days(365));
+}
+
+#[test]
+fn a_one_year_certificate_is_extended_once_and_keeps_its_key_and_hosts() {
+    let directory = tempfile::tempdir().unwrap();
+    let authority = Authority::open(directory.path()).unwrap();
+    let spec = CertificateSpec { name: "a", groups: &[], hosts: &["127.0.0.1", "other.test"], usages: Vec::new() };
+    let old = authority.identity_until("a", spec, OffsetDateTime::now_utc()).unwrap();
+    assert!(expiry(&old.certificate) < expiry(authority.certificate()));
+
+    let extended = authority.peer("a", "a", &["127.0.0.1"]).unwrap();
+    assert_eq!(expiry(&extended.certificate), expiry(authority.certificate()));
+    assert_eq!(parse(&extended), parse(&old));
+    assert!(extended.key == old.key && has_its_key(&extended));
+    assert_eq!(authority.peer("a", "a", &["127.0.0.1"]).unwrap(), extended);
+}

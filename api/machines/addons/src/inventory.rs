@@ -24,6 +24,7 @@ use sha2::{Digest, Sha256};
 
 use crate::apply::{AnyObject, Applier};
 use crate::failures::Failures;
+use crate::partial_files::FileEnd;
 use crate::prune;
 use crate::redact::without_values_of;
 
@@ -44,6 +45,9 @@ struct Entry {
     /// Whether the manifest has vanished together with its folder.
     #[serde(default, rename = "isOrphan", skip_serializing_if = "std::ops::Not::not")]
     is_orphan: bool,
+    /// Length of the manifest's file, if that was YAML and ended with a newline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    length: Option<u64>,
 }
 
 /// By the key of the object.
@@ -60,9 +64,24 @@ pub struct Origin {
     pub folder_id: String,
     /// Names of the files without objects.
     pub empty_files: Vec<String>,
+    /// By the names of the other YAML files.
+    pub file_ends: BTreeMap<String, FileEnd>,
 }
 
 impl Origin {
+    /// Fails if a file has become shorter and lost its final newline, as after an interrupted copy or on a full disk.
+    fn ensure_complete(&self, before: &Entries) -> Result<()> {
+        for entry in before.values() {
+            let Some((end, length)) = self.file_ends.get(&entry.file).zip(entry.length) else { continue };
+            ensure!(
+                end.has_newline || end.length + 1 >= length,
+                "{} looks truncated: write it again, or end it with a newline if it is complete",
+                entry.file
+            );
+        }
+        Ok(())
+    }
+
     /// Why the absence of a manifest may be an accident.
     fn doubt(&self, entry: &Entry) -> Option<String> {
         if entry.is_orphan {
@@ -141,7 +160,11 @@ impl Inventory {
         let stored =
             ConfigMap::from(applier.get(&format_url!(CONFIG_MAPS, "/{}", self.name)).await?.unwrap_or_default());
         let before = entries(&stored);
-        let (wanted, refusals) = apply_all(&mut applier, manifests, &before).await;
+        origin.ensure_complete(&before)?;
+        let (mut wanted, refusals) = apply_all(&mut applier, manifests, &before).await;
+        for entry in wanted.values_mut() {
+            entry.length = origin.file_ends.get(&entry.file).filter(|end| end.has_newline).map(|end| end.length);
+        }
 
         let mut listed = before.clone();
         let is_other_folder = stored.data().get("folder").unwrap_or_default() != origin.folder_id;
@@ -235,7 +258,7 @@ async fn apply(applier: &mut Applier, manifest: &Manifest, before: &Entries, wan
     ensure!(!wanted.contains_key(&location.key), "an earlier manifest has the same object");
 
     let hash = Some(hash(&object.to_string()));
-    let entry = Entry { path: location.path, hash, file: file_name(file), is_orphan: false };
+    let entry = Entry { path: location.path, hash, file: file_name(file), is_orphan: false, length: None };
     let is_unchanged = before.get(&location.key).is_some_and(|old| old.path == entry.path && old.hash == entry.hash);
     if !is_unchanged || applier.get(&entry.path).await?.is_none() {
         let applied = applier.apply(&entry.path, object).await;

@@ -14,6 +14,7 @@ mod load_balancer;
 mod local_volumes;
 pub mod manifests;
 mod owners;
+mod partial_files;
 mod prune;
 mod redact;
 mod warnings;

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::failures::{Failures, Reporter};
 use crate::inventory::{GracePeriod, Inventory, Origin, file_name};
+use crate::partial_files::{FileEnd, ensure_no_writer};
 
 /// Time between two looks at the folder. Files are read when two looks agree, so not while they are being copied.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -106,12 +107,15 @@ pub(crate) async fn sync(
     let folder = folder.to_path_buf();
     let read = move || {
         let mut manifests = Vec::new();
-        let mut origin = Origin { folder_id: folder_id(&folder)?, empty_files: Vec::new() };
+        let mut origin = Origin { folder_id: folder_id(&folder)?, ..Origin::default() };
+        ensure_no_writer(files.iter().map(|file| file.path.as_path()))?;
         for file in &files {
             // Container runtimes mount a folder in the place of a missing file.
             let objects = if file.is_file { manifest::read(&file.path)? } else { Vec::new() };
             if objects.is_empty() {
                 origin.empty_files.push(file_name(&file.path));
+            } else if file.path.extension().is_some_and(|ending| ending != "json") {
+                origin.file_ends.insert(file_name(&file.path), FileEnd::read(&file.path, file.length)?);
             }
             manifests.extend(objects);
         }

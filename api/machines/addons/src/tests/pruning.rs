@@ -139,3 +139,23 @@ async fn an_object_that_another_client_has_recreated_or_adopted_stays() {
         assert_eq!(cluster.has(&Gvr::CONFIG_MAPS, name).await, name != "labelled", "{name}");
     }
 }
+
+#[tokio::test]
+async fn a_partial_file_changes_nothing() {
+    let cluster = Cluster::start().await;
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path();
+    let first = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: first}\ndata:\n  word: whole\n";
+    cluster.apply(folder, &[first, &format!("{NOTE}\n")]).await.unwrap();
+
+    assert!(cluster.apply(folder, &[&first[..first.len() - 2]]).await.unwrap_err().contains("looks truncated"));
+    assert_eq!(cluster.get(&Gvr::CONFIG_MAPS, "first").await["data"]["word"], "whole");
+    let writer = fs::File::create(folder.join("all.yaml")).unwrap();
+    assert!(cluster.apply(folder, &[first]).await.unwrap_err().contains("still being written"));
+    assert!(cluster.has(&Gvr::CONFIG_MAPS, "note").await);
+
+    drop(writer);
+    let _reader = fs::File::open(folder.join("all.yaml")).unwrap();
+    cluster.sync("one", folder).await.unwrap();
+    assert!(!cluster.has(&Gvr::CONFIG_MAPS, "note").await);
+}

@@ -238,7 +238,7 @@ impl RealNode {
         loop {
             take(&mut tasks.session).stop().await?;
             let info = follower.as_ref().map(|follower| follower.membership.info.clone());
-            let session = self.session(overrides, info.as_ref());
+            let mut session = self.session(overrides, info.as_ref());
             if admission.take_if(|admission| *admission == Admission::JoinsAgain).is_some() {
                 tracing::warn!("the node's certificate has ended; it joins again with its token");
                 session.discard_credentials()?;
@@ -247,6 +247,12 @@ impl RealNode {
             let wanted = session.settings.features.network;
             if network.replace(wanted) != Some(wanted) {
                 self.start_runtime(wanted, overrides, &mut tasks.runtime).await?;
+            }
+            if let Some(endpoint) = &self.programs.endpoint
+                && endpoint.may_be_docker().await
+            {
+                external::keep_images(&mut session.settings.kubelet, &overrides.kubelet_flags);
+                session.write_files()?;
             }
             let agents = session.start(&mut tasks.session).await?;
             let certificates = session.certificates();

@@ -42,6 +42,12 @@ impl fmt::Display for RuntimeEndpoint {
 }
 
 #[derive(Message)]
+struct VersionResponse {
+    #[prost(string, tag = "2")]
+    runtime_name: String,
+}
+
+#[derive(Message)]
 struct RuntimeConfigResponse {
     #[prost(message, optional, tag = "1")]
     linux: Option<LinuxConfiguration>,
@@ -81,6 +87,12 @@ impl RuntimeEndpoint {
     /// Succeeds if the runtime serves this version of the interface.
     pub(crate) async fn ping(&self) -> Result<(), RpcError> {
         self.call("Version", &(), QUERY_TIMEOUT).await
+    }
+
+    /// Whether the runtime is Docker, or does not respond.
+    pub(crate) async fn may_be_docker(&self) -> bool {
+        let version = self.call::<VersionResponse>("Version", &(), QUERY_TIMEOUT).await;
+        version.ok().is_none_or(|version| version.runtime_name == "docker")
     }
 
     /// Whether the cgroup driver is `systemd`. `None` if the runtime does not report it.

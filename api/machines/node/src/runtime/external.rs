@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use kelson_common::cidr::IpNet;
 use kelson_common::file::unless_absent;
+use serde_json::{Map, Value};
 
 use super::cri::RuntimeEndpoint;
 use crate::features::PodNetwork;
@@ -64,6 +65,17 @@ pub async fn attach(endpoint: &RuntimeEndpoint, layout: &NodeLayout, network: Po
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
+}
+
+/// Keeps the kubelet from deleting images, unless its `config` or `flags` ask for that. Docker also holds the user's
+/// own builds, which cannot be pulled again.
+pub fn keep_images(config: &mut Map<String, Value>, flags: &[String]) {
+    let is_configured = config.keys().any(|field| field.starts_with("image") && field.contains("GC"))
+        || flags.iter().any(|flag| flag.starts_with("image-gc-"));
+    if !is_configured {
+        // 100 years. Unlike the thresholds, the age also applies under disk pressure.
+        config.insert("imageMinimumGCAge".into(), "876000h".into());
+    }
 }
 
 /// Writes the configuration of the pod network to where the runtime reads it, if the node has such a runtime.

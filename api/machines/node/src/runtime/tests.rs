@@ -1,7 +1,7 @@
 //! What needs no runtime. `make runtimes` tests the rest.
 
 use super::cri::RuntimeEndpoint;
-use super::external::{NETWORK_NAME, choose, other_network};
+use super::external::{NETWORK_NAME, choose, keep_images, other_network};
 use crate::files::NodeLayout;
 
 fn endpoint(text: &str) -> Option<RuntimeEndpoint> {
@@ -47,5 +47,20 @@ fn only_files_that_a_runtime_reads_are_other_networks() {
     ] {
         std::fs::write(folder.path().join(name), "").unwrap();
         assert_eq!(other_network(folder.path()).as_deref(), expected);
+    }
+}
+
+#[test]
+fn images_are_kept_unless_the_user_has_configured_their_collection() {
+    for (field, flag, is_kept) in [
+        ("maxPods", "v=2", true),
+        ("imageMaximumGCAge", "v=2", false),
+        ("imageGCHighThresholdPercent", "v=2", false),
+        ("maxPods", "image-gc-high-threshold=70", false),
+    ] {
+        let mut config = serde_json::Map::new();
+        config.insert(field.into(), 1.into());
+        keep_images(&mut config, &[flag.into()]);
+        assert_eq!(config.contains_key("imageMinimumGCAge"), is_kept, "{field} {flag}");
     }
 }

@@ -30,7 +30,7 @@ use crate::programs::NodePrograms;
 use crate::rejoin::{self, Admission};
 use crate::runtime::{ContainerRuntime, external};
 use crate::session::{Session, start_loop};
-use crate::{balancer, checks, dns, hosted, image, leave, network, proxy_token, tunnel};
+use crate::{balancer, checks, credentials, dns, hosted, image, leave, network, policy, proxy_token, tunnel};
 
 /// A node with real containers on this machine.
 pub struct RealNode {
@@ -123,6 +123,19 @@ impl RealNode {
                     *own == domain,
                     "the cluster has the domain {domain}: remove clusterDomain from --kubelet-config"
                 );
+            }
+            // VMs and `kelson dev` choose the features of their nodes themselves.
+            if membership.is_none() && self.is_permanent() && self.settings.features == NodeFeatures::default() {
+                let client = credentials::client(&Kubeconfig { token: proxy_token.clone(), ..self.bootstrap.clone() })?;
+                let checked = stop.run_until_cancelled(policy::is_permitted(&client)).await;
+                let Some(is_permitted) = checked.transpose()? else { return Ok(()) };
+                self.settings.features.network_policy = is_permitted;
+                if !is_permitted {
+                    tracing::warn!(
+                        "this node does not enforce NetworkPolicies: let the ServiceAccount kube-system/kube-proxy \
+                         list and watch networkpolicies, pods and namespaces, and restart the node"
+                    );
+                }
             }
             let settings = self.settings_in(membership.as_ref().map(|membership| &membership.info));
             if settings.features != NodeFeatures::default() || self.programs.endpoint.is_some() {

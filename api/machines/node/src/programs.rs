@@ -168,6 +168,12 @@ impl NodePrograms {
         self.run("nft", &["-f", "-"], &script).await.map(drop)
     }
 
+    /// Whether a table of [`NodePrograms::replace_table`] is known to be missing.
+    pub(crate) async fn lacks_table(&self, name: &str) -> bool {
+        let tables = self.run("nft", &["list", "tables", "inet"], "").await;
+        tables.is_ok_and(|tables| !tables.split_whitespace().any(|word| word == name))
+    }
+
     /// `PATH` for processes that start some of these programs themselves.
     pub(crate) fn search_path(&self) -> std::ffi::OsString {
         // A folder whose name cannot be in PATH did not come from there, and its programs have been given by path.

@@ -9,6 +9,7 @@ use kelson_common::tasks::Tasks;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::{Client, Gvr, Kubeconfig};
 use serde_json::{Value, json};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -156,7 +157,15 @@ impl Session<'_> {
         if features.network != PodNetwork::External {
             let masquerades_ipv6 = self.info.is_none_or(|info| info.has("ipv6-masquerade"));
             let layout = self.layout.clone();
-            let routing = network::keep(nodes.clone(), name.clone(), port, masquerades_ipv6, programs.clone(), layout);
+            let flushed = Arc::new(Notify::new());
+            let families = self.machine.families();
+            start_loop(
+                tasks,
+                "firewall",
+                network::flush::watch(programs.clone(), families, layout.clone(), flushed.clone()),
+            );
+            let routing =
+                network::keep(nodes.clone(), name.clone(), port, masquerades_ipv6, programs.clone(), layout, flushed);
             start_loop(tasks, "network", routing);
         }
         if features.local_storage {

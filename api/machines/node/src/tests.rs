@@ -85,3 +85,12 @@ async fn a_deleted_node_uses_its_join_token_only_at_a_start() {
     let member = node([200; 3]).await;
     assert_eq!(until_admitted("a", &member.bootstrap, &member.certificates, None).await, Admission::Registered);
 }
+
+#[tokio::test]
+async fn only_a_refusal_turns_network_policies_off() {
+    for (code, expected) in [(200, Some(true)), (403, Some(false)), (401, None)] {
+        let node = node([code; 3]).await;
+        let client = crate::credentials::client(&node.bootstrap).unwrap();
+        assert_eq!(crate::policy::is_permitted(&client).await.ok(), expected, "{code}");
+    }
+}

@@ -3,6 +3,7 @@
 pub mod addresses;
 mod docker;
 pub mod families;
+pub mod flush;
 mod forwarding;
 mod links;
 pub mod listeners;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kelson_wire::kube::informer::Informer;
 use tokio::net::UdpSocket;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::changes::Changes;
@@ -93,6 +95,7 @@ pub async fn keep(
     masquerades_ipv6: bool,
     programs: NodePrograms,
     layout: NodeLayout,
+    flushed: Arc<Notify>,
 ) {
     let changes = Changes::default();
     changes.follow(&nodes);
@@ -119,7 +122,10 @@ pub async fn keep(
             keep_alive(plan).await;
         }
         applied = plan;
-        changes.next(KEEP_ALIVE).await;
+        tokio::select! {
+            () = changes.next(KEEP_ALIVE) => {}
+            () = flushed.notified() => next_at = Instant::now(),
+        }
     }
 }
 

@@ -15,7 +15,9 @@ const EXEMPTION: &str = "kelson: pods of another node";
 const MASQUERADE: &str = "kelson: packets that leave the cluster";
 /// The mark with which kube-proxy requests masquerading. Such packets are not exempted.
 const PROXY_MARK: &str = "0x4000/0x4000";
-const KUBELET_CHAINS: [&str; 3] = ["KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY"];
+/// A chain with one rule, whose absence shows that the table was flushed.
+pub const CANARY: &str = "KELSON-CANARY";
+const NODE_CHAINS: [&str; 4] = ["KUBE-FIREWALL", "KUBE-IPTABLES-HINT", "KUBE-KUBELET-CANARY", CANARY];
 
 /// Packets between two address ranges that keep their source address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -121,11 +123,12 @@ async fn remove_with(programs: &NodePrograms, program: &str) -> Result<()> {
     Ok(())
 }
 
-async fn in_table(programs: &NodePrograms, program: &str, arguments: &[&str]) -> Result<String> {
+/// Runs `iptables` or `ip6tables` on the NAT table.
+pub async fn in_table(programs: &NodePrograms, program: &str, arguments: &[&str]) -> Result<String> {
     programs.run(program, &[&["--wait", "--table", "nat"], arguments].concat(), "").await
 }
 
-/// Removes the chains that the kubelet leaves, and those of the plugin for host ports unless another network uses them.
+/// Removes the chains that the node leaves, and those of the plugin for host ports unless another network uses them.
 async fn remove_shared_chains(programs: &NodePrograms, program: &str, table: &str) -> Result<()> {
     let options = ["--wait", "--table", table];
     // The machine may lack the table, or IPv6.
@@ -141,8 +144,7 @@ async fn remove_shared_chains(programs: &NodePrograms, program: &str, table: &st
 fn shared_chain_removal(listing: &str) -> Vec<Vec<String>> {
     let has_host_ports =
         listed_rules(listing).any(|rule| rule.first().is_some_and(|chain| chain == "CNI-HOSTPORT-DNAT"));
-    let is_unused =
-        |chain: &&str| KUBELET_CHAINS.contains(chain) || chain.starts_with("CNI-HOSTPORT-") && !has_host_ports;
+    let is_unused = |chain: &&str| NODE_CHAINS.contains(chain) || chain.starts_with("CNI-HOSTPORT-") && !has_host_ports;
     let chains: Vec<&str> = listing.lines().filter_map(|line| line.strip_prefix("-N ")).filter(is_unused).collect();
     let jumps =
         listed_rules(listing).filter(|rule| rule.last().is_some_and(|target| chains.contains(&target.as_str())));
@@ -152,7 +154,7 @@ fn shared_chain_removal(listing: &str) -> Vec<Vec<String>> {
 }
 
 /// The arguments of each rule in the output of `--list-rules`.
-fn listed_rules(listing: &str) -> impl Iterator<Item = Vec<String>> {
+pub fn listed_rules(listing: &str) -> impl Iterator<Item = Vec<String>> {
     listing.lines().filter_map(|line| shlex::split(line.strip_prefix("-A ")?))
 }
 

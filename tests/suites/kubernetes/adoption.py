@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from kubernetes.adoption_cluster import MANIFESTS, Cluster, Programs
+from kubernetes.adoption_cluster import MANIFESTS, WAIT_SECONDS, Cluster, Programs
 from kubernetes.adoption_command import Command, Moment, has_agent, has_pod, lacks_pod, store_logs
 from kubernetes.adoption_workload import TIMEOUT, Workload, Writer, deploy, require
 from kubernetes.kubeadm import CONFIG, CONTROL_PLANE, output
@@ -115,6 +115,17 @@ class Scenarios:
             self.check_pauses(writers)
             self.check_cluster(is_adopted=False)
 
+    def resume(self) -> None:
+        """A machine restarts its control plane without another command."""
+        command = Command(self.cluster)
+        machine = self.cluster.controls[1]
+        require((machine, REPLACING) in command.steps(), "the step has not occurred")
+        require(command.kill(machine, KILLS[REPLACING][1], resumes=True), "the step has ended before the kill")
+        poll(lambda: has_pod("kube-scheduler")(machine), "the end of the killed step", WAIT_SECONDS)
+        passed("systemd finishes a killed step")
+        Command(self.cluster, "--revert").finish()
+        self.check_no_traces()
+
     def kill_next_step(self, flags: list[str], killed: set[str]) -> str | None:
         """Returns the killed step, or nothing if the command has finished."""
         command = Command(self.cluster, *flags)
@@ -182,7 +193,9 @@ class Scenarios:
             require(not machine.path(folder).exists(), f"{machine.name} still has {folder}")
 
 
-SCENARIOS = {run.__name__: run for run in (Scenarios.report, Scenarios.move, Scenarios.kills, Scenarios.middle)}
+SCENARIOS = {
+    run.__name__: run for run in (Scenarios.report, Scenarios.move, Scenarios.kills, Scenarios.middle, Scenarios.resume)
+}
 
 
 def main() -> int:

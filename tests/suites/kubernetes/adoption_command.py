@@ -17,6 +17,7 @@ from lib.machines import Machine
 STEP = re.compile(r"(control-\w): (\w+ing [^/:]*)")
 RUN_SECONDS = 1800
 POLL_SECONDS = 0.005
+PENDING_STEP = "/etc/kubernetes/kelson/pending-step.sh"
 
 Moment = Callable[[Machine], bool]
 
@@ -97,15 +98,17 @@ class Command:
                 if step := STEP.match(line):
                     yield machines[step[1]], step[2].strip()
 
-    def kill(self, machine: Machine, moment: Moment) -> bool:
+    def kill(self, machine: Machine, moment: Moment, resumes: bool = False) -> bool:
         """Kills the command, its ssh and its agent at a moment of this step, or else at the step's end.
 
-        Returns whether an agent was running.
+        Unless the machine `resumes` the step, it stays half changed. Returns whether an agent was running.
         """
         begun = len(self.lines)
         while self.is_running() and not any(map(STEP.match, self.lines[begun:])) and not moment(machine):
             time.sleep(POLL_SECONDS)
         victims = agents(machine)
+        if not resumes:
+            machine.path(PENDING_STEP).unlink(missing_ok=True)
         os.killpg(self.process.pid, signal.SIGKILL)
         for victim in victims:
             with contextlib.suppress(ProcessLookupError):

@@ -127,8 +127,10 @@ impl Machine {
     /// The operation runs to its end, also if this process is killed.
     pub async fn call<T: DeserializeOwned>(&self, operation: Operation, members: &[Member]) -> Result<T> {
         let program = self.program.clone();
+        // Only this operation stops the API server, without which the kubelet's pods are evicted.
+        let function = if matches!(operation, Operation::Switch(_)) { "operate_resumably" } else { "operate" };
         let request = Request { operation, program, members: members.to_vec(), ready_timeout: self.ready_timeout };
-        let script = script(&["operate", &self.program.folder, &serde_json::to_string(&request)?]);
+        let script = script(&[function, &self.program.folder, &serde_json::to_string(&request)?]);
         let output = during(self.name(), self.remote.ssh.run(&script, None)).await?;
         let response: Result<T, String> = serde_json::from_str(&output).context("the machine's response")?;
         response.map_err(anyhow::Error::msg)
@@ -146,4 +148,41 @@ impl Machine {
 fn script(words: &[&str]) -> String {
     let quoted: Vec<String> = words.iter().map(|word| quote(word)).collect();
     format!("{FUNCTIONS}\n{}", quoted.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::*;
+
+    /// Logs its request, and is killed if the file `kill` exists.
+    const AGENT: &str = "#!/bin/sh\necho \"$6\" >>log\nif rm kill; then kill -9 $$; fi\necho response";
+    const SETTINGS: &str = "lock=./lock pending=state/step units=$PWD/state; has_systemd() { :; }; systemctl() { :; }";
+    /// What systemd runs at boot.
+    const BOOT: &str = r#"eval "$(sed -n s/^ExecStart=//p state/multi-user.target.wants/*)""#;
+
+    #[test]
+    fn a_killed_step_is_repeated_once_and_before_any_other() {
+        let folder = tempfile::tempdir().unwrap();
+        let run = |commands: &str| {
+            let script = format!("{FUNCTIONS}\n{SETTINGS}\n{commands}");
+            let output = Command::new("sh").args(["-c", &script]).current_dir(&folder).output().unwrap();
+            output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
+        };
+        let log = || fs::read_to_string(folder.path().join("log")).unwrap();
+        run(&format!("mkdir state; echo {} >loader; chmod +x loader", quote(AGENT))).unwrap();
+
+        assert_eq!(run("touch kill; operate_resumably . '\"$a\"'"), None);
+        run(BOOT).unwrap();
+        assert_eq!(log(), "\"$a\"\n\"$a\"\n");
+
+        assert_eq!(run("rm log; touch kill; operate_resumably . killed"), None);
+        assert_eq!(run("operate . next").unwrap(), "response\n");
+        assert_eq!(run("systemctl() { false; }; operate_resumably . unprotected"), None);
+        assert_eq!(run("operate_resumably . last").unwrap(), "response\n");
+        assert_eq!(log(), "killed\nkilled\nnext\nlast\n");
+        assert_eq!(run("find state ! -type d").unwrap(), "");
+    }
 }

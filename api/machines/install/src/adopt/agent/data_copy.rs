@@ -13,6 +13,8 @@ const PAGE_KEYS: i64 = 200;
 const MAX_SAMPLE_BYTES: usize = 64 << 20;
 /// The copy may take this fraction of the free memory. The caches of a rehearsal need several times as much.
 const MEMORY_DIVISOR: usize = 12;
+/// A rehearsal without data needs about 100 MiB, and the kubelet evicts pods when less than 100 MiB are free.
+const RESERVED_BYTES: usize = 200 << 20;
 
 /// All objects except most Events. If they exceed the limit, only the sample remains.
 pub struct DataCopy {
@@ -33,7 +35,8 @@ impl DataCopy {
         let prefix = local.manifests[API_SERVER].pod.flag("etcd-prefix").unwrap_or("/registry").trim_matches('/');
         let prefix = format!("/{prefix}/").replace("//", "/");
         let (transfer, _) = local.connect(&local.member.client_url).await?;
-        let mut copy = DataCopy::new(available_memory().context("/proc/meminfo lacks MemAvailable")? / MEMORY_DIVISOR);
+        let meminfo = std::fs::read_to_string("/proc/meminfo").context("/proc/meminfo")?;
+        let mut copy = DataCopy::new(max_bytes(&meminfo).context("/proc/meminfo lacks MemAvailable")?);
         let mut page = transfer.page(prefix.clone().into(), 0, PAGE_KEYS).await?;
         let revision = page.revision;
         loop {
@@ -75,11 +78,10 @@ impl DataCopy {
     }
 }
 
-/// In bytes.
-fn available_memory() -> Option<usize> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let kib = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?.split_whitespace().next()?;
-    kib.parse::<usize>().ok()?.checked_mul(1024)
+/// The size of the largest copy on which a rehearsal fits into the free memory.
+fn max_bytes(meminfo: &str) -> Option<usize> {
+    let kib = meminfo.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?.split_whitespace().next()?;
+    Some(kib.parse::<usize>().ok()?.saturating_mul(1024).saturating_sub(RESERVED_BYTES) / MEMORY_DIVISOR)
 }
 
 /// The start of a value that says how it is stored: the provider and key of its encryption, or its version and kind.
@@ -96,6 +98,12 @@ fn format_of(value: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_copy_leaves_memory_for_the_kubelet() {
+        let with_free_mib = |mib: usize| max_bytes(&format!("MemFree: 1 kB\nMemAvailable:  {} kB\n", mib << 10));
+        assert_eq!([150, 1400].map(with_free_mib), [Some(0), Some(100 << 20)]);
+    }
 
     #[test]
     fn values_are_grouped_by_their_key_or_their_kind() {

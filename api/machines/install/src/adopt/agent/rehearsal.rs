@@ -111,7 +111,7 @@ pub async fn rehearse(
 
     let outcome = rehearsal.run_controllers(manager.host_arguments(), timeout).await.context(CONTROLLER_MANAGER)?;
     if !outcome.is_complete {
-        findings.push(unrehearsed("the controllers did not come to rest: try a longer --ready-timeout"));
+        findings.push(unrehearsed("the controllers were still busy: try a longer --ready-timeout"));
     }
     let changes = of_actions(live, outcome.actions).await?;
     let result = if changes.is_empty() { ", and would delete or restart nothing" } else { "" };

@@ -238,7 +238,9 @@ fn what_only_root_may_have_is_moved_by_its_keys() {
     let migrate = ["migrate", "--from", &etcd.url, "--name", "m", "--data-dir", &at("moved")];
     fails(kelson(&[&migrate[..], &["--user", "ann:wrong"]].concat()), "authentication failed");
     assert!(!Path::new(&at("moved")).exists());
-    let printed = succeeds(kelson(&[&migrate[..], &["--user", "ann:secret"]].concat()));
+    fails(kelson(&[&migrate[..], &["--user", "ann:secret"]].concat()), "would have authentication disabled");
+    assert!(!Path::new(&at("moved/state")).exists());
+    let printed = succeeds(kelson(&[&migrate[..], &["--user", "ann:secret", "--discard-auth"]].concat()));
     assert!(printed.contains("NOT moved: history") && printed.contains("users and roles"), "{printed}");
     let ours = Server::kelson(Path::new(&at("moved")));
     assert_eq!((kvs(&ours), peers.revision(&ours), peers.ctl(&ours, &["lease", "list"])), expected);

@@ -35,6 +35,9 @@ pub struct MigrateOptions {
     /// Go on although the etcd has keys of the API v2. They are not copied.
     #[arg(long, conflicts_with = "follow")]
     pub discard_v2_keys: bool,
+    /// If the user may not take a snapshot, copy only keys and leases. The copy then has authentication disabled.
+    #[arg(long, conflicts_with_all = ["follow", "to"])]
+    discard_auth: bool,
     #[command(flatten)]
     pub connection: ConnectionOptions,
     #[command(flatten)]
@@ -74,5 +77,6 @@ pub async fn run(options: MigrateOptions) -> Result<()> {
         let wal_dir = options.from_wal_dir.as_deref();
         return block_in_place(|| from_directory(from.as_ref(), wal_dir, config, options.discard_v2_keys));
     }
-    from_running(&options.connection.to(&options.from, "--from"), config, options.discard_v2_keys).await
+    let etcd = options.connection.to(&options.from, "--from");
+    from_running(&etcd, config, options.discard_v2_keys, options.discard_auth).await
 }

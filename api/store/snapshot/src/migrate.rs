@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kelson_bolt::Db;
@@ -12,6 +12,7 @@ use kelson_follow::migration::{check_stored_v2_keys, check_v2_keys};
 use kelson_process::progress::Progress;
 use kelson_raft::{Config, Data, DataImport, Error as RaftError};
 use kelson_store::EtcdDirectory;
+use kelson_wire::pb::etcdserverpb::{AuthStatusRequest, AuthStatusResponse};
 use kelson_wire::remote::{Page, Transfer, TransferError};
 use tokio::task::spawn_blocking;
 
@@ -35,7 +36,12 @@ pub fn from_directory(from: &Path, wal_dir: Option<&Path>, config: Config, disca
 }
 
 /// Copies a running etcd at one revision.
-pub async fn from_running(etcd: &StoreConnection, config: Config, discard_v2_keys: bool) -> Result<()> {
+pub async fn from_running(
+    etcd: &StoreConnection,
+    config: Config,
+    discard_v2_keys: bool,
+    discard_auth: bool,
+) -> Result<()> {
     let Data::Dir(folder) = &config.data else { bail!("--data-dir names no directory") };
     let folder = folder.clone();
     let (transfer, status) = etcd.connect().await?;
@@ -58,11 +64,23 @@ pub async fn from_running(etcd: &StoreConnection, config: Config, discard_v2_key
             Ok(())
         }
         Err(kelson_follow::Error::Transfer(TransferError::Refused { message, .. })) => {
-            println!("the snapshot is not to be had ({message}); moving keys and leases one by one");
+            ensure!(
+                discard_auth || !has_auth(&transfer, etcd).await,
+                "etcd refused the snapshot ({message}), and a copy of only the keys would have authentication \
+                 disabled: connect with --user root, or add --discard-auth"
+            );
+            println!("etcd refused the snapshot ({message}); moving keys and leases one by one");
             ranges(transfer, founding, &folder).await
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// Whether authentication is enabled. Some etcd releases tell only root, so without an answer credentials imply it.
+async fn has_auth(transfer: &Transfer, etcd: &StoreConnection) -> bool {
+    let status: Result<AuthStatusResponse, _> =
+        transfer.unary("/etcdserverpb.Auth/AuthStatus", AuthStatusRequest::default()).await;
+    status.map_or(etcd.user.is_some() || etcd.identity.is_some(), |status| status.enabled)
 }
 
 /// Takes every key at one revision, and the leases.
@@ -105,7 +123,6 @@ async fn ranges(transfer: Transfer, founding: DataImport, folder: &Path) -> Resu
             "by its keys: they have the revisions and versions that they had there; \
              NOT moved: history before revision {at}, users and roles, alarms"
         );
-        eprintln!("warning: authentication is off in the copy; to keep users and roles, migrate as the user root");
         Ok(())
     })
     .await?

@@ -10,6 +10,7 @@ use kelson_wire::pb::etcdserverpb::{MemberListResponse, StatusResponse};
 use super::follow::client::Client;
 use super::follow::members::{Members, kelson};
 use super::member::etcdctl;
+use super::runbooks::shell;
 use crate::cluster::{START, peer};
 use crate::group::Group;
 use crate::poll;
@@ -173,6 +174,20 @@ fn a_copy_that_has_lost_a_member_starts_again() {
     assert!(!message.contains("etcdctl") && !message.contains("--force-new-cluster"), "{message}");
     ours.abandon();
     ours.started().wait_for_copy(1);
+}
+
+#[test]
+fn the_log_of_a_running_copy_does_not_advise_membership_changes() {
+    let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
+    let mut ours = Members::following(2, &etcd).started();
+    ours.wait_for_copy(1);
+    ours.group.kill(1);
+    // The member cannot write its list of peers, which is not fatal.
+    shell(&ours, 1, "rm -f peers peers.part && mkdir peers.part");
+    let program = ours.begin(1);
+    program.wait_for("check the disk", START);
+    let log = program.output();
+    assert!(log.contains("part of a migration") && !log.contains("etcdctl member"), "{log}");
 }
 
 #[test]

@@ -150,6 +150,13 @@ fn caller(file: &str, line: u32) -> String {
 
 static LOGGER: OnceLock<Logger> = OnceLock::new();
 
+static REWRITE: OnceLock<fn(&mut String)> = OnceLock::new();
+
+/// Lets `rewrite` edit the message of each `tracing` event before it is logged. Only the first call has an effect.
+pub fn rewrite_events(rewrite: fn(&mut String)) {
+    REWRITE.get_or_init(|| rewrite);
+}
+
 /// Makes a logger that of the process, and forwards the events of `tracing` to it. The first one stays.
 pub fn install(logger: Logger) {
     let level = match logger.level {
@@ -214,6 +221,9 @@ impl<S: tracing::Subscriber> Layer<S> for Forward {
         event.record(&mut collected);
         if reports_shutdown(metadata.target(), &collected.message) {
             return;
+        }
+        if let Some(rewrite) = REWRITE.get() {
+            rewrite(&mut collected.message);
         }
         let caller = caller(metadata.file().unwrap_or_else(|| metadata.target()), metadata.line().unwrap_or(0));
         logger.write(level, &caller, &collected.message, &collected.fields);

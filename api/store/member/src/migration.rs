@@ -30,6 +30,11 @@ const GONE_BACK: &str = "this member is part of a migration back to etcd, which 
 const UNKNOWN_SIDE: &str = "it is unknown whether etcd or Kelson has the current data, so delete nothing yet. Start the \
                             other members, and then this one again. If they are lost, see docs/tasks/migrate.md";
 
+/// The remedy of a member that keeps running, and whose log may be read in a later phase.
+const CHECK_PHASE: &str = "check the disk. To replace the member, follow the section Failures of docs/tasks/migrate.md";
+
+const MEMBERSHIP_COMMAND: &str = "etcdctl member";
+
 /// The words with which the store's remedies begin.
 const REMEDY_STARTS: [&str; 4] = ["; to recover, ", ": remove it (", ". Restore all members", ". Keep a copy"];
 
@@ -192,7 +197,7 @@ pub async fn check_forced_start(
 /// Replaces a remedy that changes members, unless Kelson serves. Otherwise its commands would be meant for the copy,
 /// but sent to etcd.
 pub async fn adapt_remedy(failure: String, settings: &MemberSettings, source: Option<&SourceOptions>) -> String {
-    let Some(source) = source.filter(|_| failure.contains("etcdctl member")) else { return failure };
+    let Some(source) = source.filter(|_| failure.contains(MEMBERSHIP_COMMAND)) else { return failure };
     let members = cluster::members(&settings.initial_cluster).unwrap_or_default();
     let mut others = cluster::identity(&settings.name, &members, "").members;
     others.retain(|member| member.name != settings.name);
@@ -206,6 +211,17 @@ pub async fn adapt_remedy(failure: String, settings: &MemberSettings, source: Op
         Some(Side::Etcd) => format!("etcd has all data, so {START_AGAIN}"),
         _ => UNKNOWN_SIDE.to_owned(),
     };
+    with_remedy(&failure, &remedy)
+}
+
+/// Like [`adapt_remedy`], for a failure that does not stop the member.
+pub fn adapt_logged_remedy(message: &mut String) {
+    if message.contains(MEMBERSHIP_COMMAND) {
+        *message = with_remedy(message, CHECK_PHASE);
+    }
+}
+
+fn with_remedy(failure: &str, remedy: &str) -> String {
     let end = REMEDY_STARTS.iter().filter_map(|start| failure.find(start)).min().unwrap_or(failure.len());
     format!("{}. This member is part of a migration: {remedy}", &failure[..end])
 }

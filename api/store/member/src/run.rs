@@ -40,6 +40,9 @@ pub async fn run(mut settings: MemberSettings, source: Option<&SourceOptions>) -
     // Signals are received for as long as the process runs: one that arrives between two runs of the member must not be
     // lost.
     let mut signals = Signals::listen().map_err(|error| error.to_string())?;
+    if source.is_some() {
+        log::rewrite_events(migration::adapt_logged_remedy);
+    }
     let mut ports = None;
     loop {
         // A member has received a snapshot or a new copy of etcd now, and starts from it as after any restart.

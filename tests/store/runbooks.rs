@@ -8,6 +8,7 @@ use kelson_wire::pb::etcdserverpb::StatusResponse;
 use super::follow::members::{Members, kelson};
 use super::remedies::{refusal, run_etcdctl};
 use crate::cluster::{START, peer};
+use crate::commands::uninstall::private_machine;
 use crate::poll;
 
 /// Saves a snapshot with the value `saved`, writes `later`, and stops the members.
@@ -173,4 +174,15 @@ fn a_first_start_does_not_delete_a_folder_with_a_name_that_the_store_uses() {
     fs::create_dir_all(&folder).unwrap();
     assert_refuses(&mut members, 0, "name another --data-dir");
     assert!(folder.exists());
+}
+
+#[test]
+fn an_adopted_store_serves_a_snapshot_that_is_restored_as_for_etcd() {
+    const WHAT: &str = "a restore in an adopted cluster";
+    let Some(_) = peer("KELSON_TEST_ETCDCTL", WHAT).and(peer("KELSON_TEST_ETCDUTL", WHAT)) else { return };
+    if !private_machine("true").output().is_ok_and(|output| output.status.success()) {
+        return kelson_skip::skip(WHAT, "the permission for `unshare --mount`");
+    }
+    let output = private_machine(include_str!("adopted_restore.sh")).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

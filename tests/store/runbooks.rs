@@ -127,8 +127,10 @@ fn a_removed_or_outdated_member_folder_is_refused() {
         shell(&members, 0, script);
         assert_refuses(&mut members, 0, expected);
     }
-    shell(&members, 0, "rm -r member member-link");
+    shell(&members, 0, "rm member/snap member-link");
     assert_serve(&mut members, "later");
+    shell(&members, 0, "tar cf ../markers.tar member* && rm -r ./* && tar xf ../markers.tar");
+    assert_refuses(&mut members, 0, "data that is not in");
     shell(&members, 0, "rm -r ./* && cp -a ../copy member");
     assert_refuses(&mut members, 0, "data that is not in");
 }

@@ -85,6 +85,11 @@ impl DataSets {
         (kelson_raft::has_log(&log) || self.root.join("state/CURRENT").exists()) && !kelson_raft::has_blank_log(&log)
     }
 
+    /// Unlike [`DataSets::has_data`], this includes what an unfinished first start leaves.
+    fn has_files(&self) -> bool {
+        data_entries().any(|name| self.root.join(name).exists()) || kelson_raft::has_log(&self.log_dir(""))
+    }
+
     pub fn link(&self) -> Result<Option<Link>> {
         Link::read(&self.root.join(LINK))
     }
@@ -118,7 +123,12 @@ impl DataSets {
                 return Ok(Selection::Detached(link));
             }
             (MemberFolder::Absent, _) => {}
-            (MemberFolder::Marker(Some(marker)), Some(link)) if marker.matches(link) => {}
+            (MemberFolder::Marker(Some(marker)), Some(link)) if marker.matches(link) => {
+                // For example, a backup of `member*` was unpacked.
+                if !self.has_files() {
+                    return Err(DirectoryError::MarkerWithoutData(self.root.clone()));
+                }
+            }
             (MemberFolder::Marker(Some(marker)), _) if self.is_set_aside(marker)? => {
                 self.set_aside()?;
                 self.move_in(marker)?;
@@ -243,7 +253,7 @@ impl DataSets {
     /// Moves the current data into its own folder.
     pub fn set_aside(&mut self) -> Result<()> {
         self.lock()?;
-        if !data_entries().any(|name| self.root.join(name).exists()) && !kelson_raft::has_log(&self.log_dir("")) {
+        if !self.has_files() {
             return remove_file(&self.root.join(LINK));
         }
         let link = self.link()?.unwrap_or_else(|| Link::new(false));

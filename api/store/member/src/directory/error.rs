@@ -16,7 +16,7 @@ pub enum DirectoryError {
     #[error(
         "{0}/member does not belong to the data beside it: it is an older copy, or comes from another directory. \
          Kelson keeps no data in that folder; to recover, restore a snapshot or a copy of the whole data directory. \
-         To keep the current data instead, delete {0}/member and {0}/member-link"
+         To keep the current data instead, delete {0}/member/snap and {0}/member-link"
     )]
     ForeignMarker(PathBuf),
     #[error(
@@ -25,8 +25,9 @@ pub enum DirectoryError {
     )]
     MarkerWithoutData(PathBuf),
     #[error(
-        "{0}/member was removed, but Kelson's data is still beside it; to recover, put that folder or a restored one \
-         back, or delete {0}/member-link to keep the current data. To start without data, move everything out of {0}"
+        "{0}/member was removed, but that folder is only a marker and not a backup: the data is still in {0}; to \
+         recover, put the folder back or delete {0}/member-link. To restore a snapshot or start without data, first \
+         move everything out of {0}"
     )]
     MarkerRemoved(PathBuf),
     #[error("{0} was being moved by an adoption; to recover, run `kelson adopt` again")]

@@ -90,3 +90,8 @@ fn workload_controllers_handle_the_longest_names() {
 fn the_other_controllers_handle_the_longest_names() {
     play_in_one_process("infrastructure");
 }
+
+#[test]
+fn volume_attachment_and_token_cleanup_handle_the_longest_names() {
+    play_in_one_process("housekeeping");
+}

@@ -129,3 +129,25 @@ infrastructure:
 - {run: [taint, node, $SUBDOMAIN, "a:NoExecute"]}
 - {run: [get, -nproxy, pod, evicted.$VALUE, --ignore-not-found], until: ^$}
 - {run: [delete, namespace/proxy, pv/$SUBDOMAIN, volumeattributesclass/$SUBDOMAIN, --timeout=60s]}
+
+# The attach and detach controller, and the token cleaner.
+housekeeping:
+- {run: [get, serviceaccount, default]}
+- create:
+  - {apiVersion: v1, kind: Node, metadata: {name: $SUBDOMAIN,
+     annotations: {volumes.kubernetes.io/controller-managed-attach-detach: "true"}}}
+  - {apiVersion: v1, kind: Secret, metadata: {name: $SUBDOMAIN, namespace: kube-system},
+     type: bootstrap.kubernetes.io/token, stringData: {expiration: "2001-01-01T00:00:00Z"}}
+  - {apiVersion: v1, kind: PersistentVolume, metadata: {name: $SUBDOMAIN},
+     spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, csi: {driver: example.com, volumeHandle: $SEGMENT}}}
+  - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: $SUBDOMAIN},
+     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: "",
+            volumeName: $SUBDOMAIN}}
+  - {apiVersion: v1, kind: Pod, metadata: {name: $SUBDOMAIN},
+     spec: {nodeName: $SUBDOMAIN, containers: [{name: a, image: nginx}],
+            volumes: [{name: a, persistentVolumeClaim: {claimName: $SUBDOMAIN}}]}}
+- {run: [get, pvc, $SUBDOMAIN, "-ojsonpath={.status.phase}"], until: Bound}
+- {run: [get, volumeattachments, "-ojsonpath={..spec.nodeName}"], until: $SUBDOMAIN}
+- {run: [delete, pod, $SUBDOMAIN, --force]}
+- {run: [get, volumeattachments, "-ojsonpath={..spec.nodeName}"], until: ^$}
+- {run: [get, -nkube-system, secret, $SUBDOMAIN, --ignore-not-found], until: ^$}

@@ -8,6 +8,7 @@ use kelson_common::sort;
 use kelson_objects::core::PodStatus;
 use kelson_wire::clock::{self, Instant};
 use kelson_wire::kube::Gvr;
+use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use serde_json::json;
@@ -100,6 +101,7 @@ impl PodGarbageCollector {
         let absent = |name: &Arc<String>| !name.is_empty() && self.context.nodes.get(name).is_none();
         let names: FxHashSet<Arc<String>> = self.context.pods_by_node.groups().into_iter().filter(absent).collect();
         missing.retain(|name, _| names.contains(name));
+        let mut outcome: Result<(), Error> = Ok(());
         for name in names {
             let since = *missing.entry(name.clone()).or_insert_with(Instant::now);
             if since.elapsed() < quarantine {
@@ -108,14 +110,23 @@ impl PodGarbageCollector {
             if self.context.api(&Gvr::NODES).get_live::<PartialObject>("", &name).await?.is_some() {
                 missing.remove(&name);
             } else {
-                self.reap(&self.context.pods_by_node.get(&name)).await?;
+                outcome = outcome.and(self.reap(&self.context.pods_by_node.get(&name)).await);
             }
         }
-        Ok(())
+        outcome
     }
 
+    /// Tries to delete every pod, so that one that an admission policy protects does not block the others.
     async fn reap(&self, pods: &[Arc<Pod>]) -> Result<(), Error> {
-        slow_start(pods.len(), 1, async |at| self.remove(&pods[at]).await).await.1
+        let removed: Mutex<Result<(), Error>> = Mutex::new(Ok(()));
+        let (_, outcome) = slow_start(pods.len(), 1, async |at| {
+            if let Err(error) = self.remove(&pods[at]).await {
+                *removed.lock() = Err(error);
+            }
+            Ok(())
+        })
+        .await;
+        outcome.and(removed.into_inner())
     }
 
     /// Marks a pod as failed, so that its owner can count it, and deletes it without a grace period.

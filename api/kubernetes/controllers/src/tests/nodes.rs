@@ -1,5 +1,8 @@
 //! Unhealthy nodes, cordoned nodes, and pods of removed nodes.
 
+use bytes::Bytes;
+use kelson_wire::kube::{Body, BoxError, Transport};
+
 use super::*;
 
 fn quick() -> Config {
@@ -104,4 +107,34 @@ async fn ended_pods_beyond_the_threshold_go() {
     }
     let ended = |pods: &[Value]| pods.iter().all(|pod| pod["status"]["phase"] == "Succeeded");
     cluster.until_list(&Gvr::PODS, |pods| pods.len() == 3 && ended(pods)).await;
+}
+
+/// Refuses to delete some pods, as an admission policy can.
+struct ProtectedPods(Arc<dyn Transport>);
+
+#[async_trait::async_trait]
+impl Transport for ProtectedPods {
+    async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        if request.method() == http::Method::DELETE && request.uri().path().contains("/pods/protected-") {
+            return Ok(http::Response::builder().status(403).body(kelson_wire::kube::full("{}"))?);
+        }
+        self.0.call(request).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_protected_pod_does_not_block_the_collection_of_others() {
+    let gateway =
+        Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::without_controllers()).await.unwrap();
+    let transport = Arc::new(ProtectedPods(gateway.transport(User::new("controllers", &["system:masters"]))));
+    let cluster = Cluster::on(Client::new(transport, "test"), 0, quick()).await;
+    for prefix in ["protected", "ordinary"] {
+        for number in 0..8 {
+            let mut pod = template("v1");
+            pod["metadata"] = json!({"name": format!("{prefix}-{number}")});
+            pod["spec"]["nodeName"] = json!(format!("deleted-{}", number % 2));
+            cluster.create(&Gvr::PODS, pod).await;
+        }
+    }
+    cluster.until_list(&Gvr::PODS, |pods| pods.len() == 8).await;
 }

@@ -28,6 +28,8 @@ use monitors::{Monitors, WatchedResources};
 
 /// Attempts of a guarded write before the queue's backoff applies.
 const ATTEMPTS: usize = 3;
+/// Objects per page of a list request.
+const PAGE: usize = 500;
 /// Number of deleted CustomResourceDefinitions that are remembered.
 const MAX_DELETED_DEFINITIONS: usize = 1000;
 
@@ -348,8 +350,29 @@ impl GarbageCollector {
         .await
     }
 
+    /// Whether a list of the owner's namespace shows that it has no dependents in a resource. That list can succeed
+    /// while a conversion webhook is down, because only the objects that it returns are converted.
+    async fn has_no_dependents_in(&self, gvr: &Gvr, namespace: &str, uid: &str) -> bool {
+        let mut params = ListParams { limit: PAGE, ..ListParams::default() };
+        loop {
+            let Ok(page) = self.context.client.list::<PartialObject>(gvr, namespace, &params).await else {
+                return false;
+            };
+            if page.items.iter().any(|item| item.metadata.owner_references.iter().any(|owner| owner.uid == uid)) {
+                return false;
+            }
+            if page.metadata.continue_token.is_empty() {
+                return true;
+            }
+            params.continue_token = page.metadata.continue_token;
+        }
+    }
+
     async fn orphan(&self, uid: &str, object: &Object) -> Result<(), Error> {
-        if let Some(gvr) = self.watched.unlisted(object.gvr) {
+        for gvr in self.watched.unlisted(object.gvr) {
+            if self.has_no_dependents_in(gvr, &object.namespace, uid).await {
+                continue;
+            }
             let resource = format!("{}.{}", gvr.resource, gvr.group);
             let resource = resource.trim_end_matches('.');
             let message =

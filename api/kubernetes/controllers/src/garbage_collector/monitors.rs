@@ -40,13 +40,16 @@ struct Monitor {
 pub(super) struct WatchedResources(Mutex<Vec<(&'static Gvr, Weak<Informer<PartialObject>>)>>);
 
 impl WatchedResources {
-    /// Returns a resource that has never been listed, and can have dependents of an object of `owner`.
-    pub(super) fn unlisted(&self, owner: &Gvr) -> Option<&'static Gvr> {
-        self.0.lock().iter().filter(|(gvr, _)| gvr.namespaced || !owner.namespaced).find_map(|(gvr, informer)| {
+    /// Returns the resources that have never been listed, and can have dependents of an object of `owner`.
+    pub(super) fn unlisted(&self, owner: &Gvr) -> Vec<&'static Gvr> {
+        let watched = self.0.lock();
+        let in_scope = watched.iter().filter(|(gvr, _)| gvr.namespaced || !owner.namespaced);
+        let unlisted = in_scope.filter_map(|(gvr, informer)| {
             let informer = informer.upgrade()?;
             let is_listed = tokio::task::coop::unconstrained(informer.wait_synced()).now_or_never().is_some();
             (!is_listed).then_some(*gvr)
-        })
+        });
+        unlisted.collect()
     }
 }
 

@@ -239,6 +239,13 @@ async fn orphaning_waits_for_custom_resources_that_cannot_be_listed() {
 
     cluster.delete(&Gvr::CONFIG_MAPS, "owner", json!({"propagationPolicy": "Orphan"})).await;
     cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(|event| event["reason"] == "OrphaningDelayed")).await;
+
+    // An owner without widgets does not wait.
+    cluster.create(&Gvr::CONFIG_MAPS, named("unrelated")).await;
+    cluster.delete(&Gvr::CONFIG_MAPS, "unrelated", json!({"propagationPolicy": "Orphan"})).await;
+    cluster.until(&Gvr::CONFIG_MAPS, "unrelated", Value::is_null).await;
+    assert!(cluster.get(&Gvr::CONFIG_MAPS, "owner").await.is_object());
+
     transport.is_repaired.store(true, Ordering::Relaxed);
     cluster.until(&Gvr::CONFIG_MAPS, "owner", Value::is_null).await;
     let kept = cluster.get(&WIDGETS, "kept").await;

@@ -142,6 +142,31 @@ fn a_write_that_a_skipped_conversion_would_truncate_is_refused() {
 }
 
 #[test]
+fn orphaning_keeps_the_fields_that_the_preferred_version_lacks() {
+    let Some(operator) = Operator::install() else { return };
+    let kubectl = &operator.kubectl;
+    let version = |name: &str, field: &str| {
+        let schema = json!({"type": "object", "properties": {field: {"type": "integer"}}});
+        json!({"name": name, "served": true, "storage": name == "v1", "schema": {"openAPIV3Schema": schema}})
+    };
+    let patch = json!({"spec": {"versions": [version("v1", "size"), version("v2", "replicas")]}});
+    kubectl.ok(&["patch", "crd", "things.example.com", "--type=merge", "-p", &patch.to_string()]);
+    operator.create(&operator.secret);
+    kubectl.until(&["get", "things"], "No resources");
+    kubectl.until(&["get", "--raw", "/apis/example.com/v2/things"], REMEDY);
+
+    let stored = "things.v1.example.com";
+    operator.create("{apiVersion: example.com/v1, kind: Thing, metadata: {name: owner}}");
+    let uid = kubectl.ok(&["get", stored, "owner", "-o=jsonpath={.metadata.uid}"]);
+    let owner = json!({"apiVersion": "example.com/v1", "kind": "Thing", "name": "owner", "uid": uid.trim()});
+    let metadata = json!({"name": "kept", "ownerReferences": [owner]});
+    let kept = json!({"apiVersion": "example.com/v1", "kind": "Thing", "metadata": metadata, "size": 3});
+    operator.create(&kept.to_string());
+    kubectl.ok(&["delete", stored, "owner", "--cascade=orphan", "--timeout=60s"]);
+    assert_eq!(kubectl.ok(&["get", stored, "kept", "-o=jsonpath={.size}{.metadata.ownerReferences[*]}"]).trim(), "3");
+}
+
+#[test]
 fn a_client_that_does_not_read_loses_its_connection_and_the_route_stays() {
     let Some(operator) = Operator::install() else { return };
     operator.create(&operator.secret);

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::OwnerReference;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -308,6 +309,7 @@ impl GarbageCollector {
         change: impl Fn(&ObjectMeta) -> Option<serde_json::Value>,
     ) -> Result<(), Error> {
         let mut attempt = 0;
+        let mut gvr = object.gvr;
         loop {
             attempt += 1;
             let Some(meta) = self.read(uid, object).await? else { return Ok(()) };
@@ -315,14 +317,29 @@ impl GarbageCollector {
             metadata.set_uid(uid.to_string());
             metadata.set_resource_version(&*meta.resource_version);
             let patch = json!({"metadata": metadata});
-            let Object { gvr, namespace, name, .. } = object;
+            let Object { namespace, name, .. } = object;
             match self.context.client.patch::<IgnoredAny>(gvr, namespace, name, "", PatchKind::Merge, &patch).await {
                 Ok(_) => return Ok(()),
-                Err(error) if error.is_not_found() => return Ok(()),
+                Err(error) if error.is_not_found() && gvr == object.gvr => return Ok(()),
                 Err(error) if error.is_conflict() && attempt < ATTEMPTS => {}
+                // While a conversion webhook is simulated, a write in another version can be refused.
+                Err(error @ ApiError::Status { code: 400, .. }) if attempt == 1 => {
+                    gvr = self.storage_version(gvr).await.ok_or(error)?;
+                }
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Returns a custom resource in its storage version, or in the preferred one if that is not served.
+    async fn storage_version(&self, gvr: &Gvr) -> Option<&'static Gvr> {
+        let name = format!("{}.{}", gvr.resource, gvr.group);
+        let served = self.context.discovery.cached().await;
+        let definition: CustomResourceDefinition =
+            self.context.client.get(&Gvr::CUSTOM_RESOURCE_DEFINITIONS, "", &name).await.ok()?;
+        let version = definition.spec().versions().iter().find(|version| version.storage())?;
+        let resource = served.find(&format!("{}/{}", gvr.group, version.name()), gvr.kind).ok()?;
+        Some(resource.gvr)
     }
 
     async fn disown(&self, uid: &str, object: &Object, owners: &[String]) -> Result<(), Error> {

@@ -153,9 +153,9 @@ fn read_rank(scenario: &Scenario, point: &WritePoint, step: usize) -> usize {
 
 /// A deletion is the event that is hardest to catch up on, and the first creation the easiest.
 fn step_rank(scenario: &Scenario, fault: &Injection) -> usize {
-    if fault.step.is_some_and(|step| scenario.is_deletion(step)) {
-        // A stale cache does most harm when it hides the operator's own writes.
-        return if fault.kind == FaultKind::StaleCache { 2 } else { 0 };
+    if let Some(step) = fault.step.filter(|step| scenario.is_deletion(*step)) {
+        // A stale cache only delays a change of a spec, but it can hide that a pod was replaced.
+        return if fault.kind == FaultKind::StaleCache && scenario.is_spec_change(step) { 2 } else { 0 };
     }
     if fault.step == scenario.next_action(0) || fault.kind == FaultKind::StaleCache { 4 } else { 1 }
 }

@@ -186,3 +186,10 @@ fn twenty_runs_try_each_kind_and_interrupt_the_operator_at_different_writes() {
     assert!(BTreeSet::from_iter(interruptions.map(|fault| &fault.write)).len() >= 6, "{plan:?}");
     assert!(faults[0].to_string().contains("generate-name=token-"), "{plan:?}");
 }
+
+#[test]
+fn a_stale_cache_hides_the_loss_of_a_pod_before_ordinary_writes() {
+    let run = ["a", "b"].map(|name| seen("create", name, 1));
+    let plan = systematic(&life_of_a_site(), &points(&[&run[..]]), &[], EVERYTHING, &[FaultKind::StaleCache]);
+    assert_eq!(plan[0][0].to_string(), "stale-cache step=5");
+}

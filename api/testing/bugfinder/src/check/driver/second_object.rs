@@ -34,8 +34,18 @@ fn has_words(name: &str, part: &str) -> bool {
     !part.is_empty() && format!("-{name}-").contains(&format!("-{part}-"))
 }
 
+/// Whether the spec of a custom resource chooses a node port of this Service, which no other Service can then have.
+fn chooses_node_port(original: &Value, child: &Child) -> bool {
+    let spec = original.get("spec").map(Value::to_string).unwrap_or_default();
+    let ports = child.object.pointer("/spec/ports").and_then(Value::as_array).into_iter().flatten();
+    ports.filter_map(|port| port.get("nodePort")).any(|port| spec.contains(&port.to_string()))
+}
+
 /// A manifest with another name. Names that the spec chooses for the operator's objects are changed as well.
 fn copy_of(original: &Value, children: &[Child]) -> Result<Value> {
+    if let Some(child) = children.iter().find(|child| chooses_node_port(original, child)) {
+        bail!("its spec sets a node port of {}; add a second object to the scenario", child.id);
+    }
     let name = metadata(original).name();
     let mut fields = original.as_object().cloned().unwrap_or_default();
     for text in fields.get_mut("spec").into_iter().flat_map(strings) {
@@ -192,5 +202,21 @@ impl Driver<'_> {
 
     fn unless_excused(&self, id: &ObjectId, kind: FindingKind, predicate: &str) -> Option<Finding> {
         (!self.is_excused([&id.kind, &id.namespace, &id.name], kind)).then(|| id.finding(kind, "", predicate))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_spec_that_sets_a_node_port_is_not_copied() {
+        let [kind, resource, namespace, name] = ["Service", "services", "default", "shop"].map(String::from);
+        let object = json!({"metadata": {"name": "shop"}, "spec": {"ports": [{"port": 80, "nodePort": 30080}]}});
+        let children = [Child { id: ObjectId { kind, resource, namespace, name }, object }];
+        let site = |port: u16| json!({"metadata": {"name": "shop"}, "spec": {"port": port}});
+
+        assert!(copy_of(&site(30080), &children).unwrap_err().to_string().contains("node port"));
+        assert_eq!(metadata(&copy_of(&site(80), &children).unwrap()).name(), "shop-copy");
     }
 }

@@ -240,3 +240,42 @@ fn a_restore_can_be_undone_without_scheduled_backups() {
     region.run(&["restore", "c", "--backup", saved]);
     kubectl.ok(&["get", "configmap", "late"]);
 }
+
+#[test]
+fn a_restore_saves_the_current_state_or_is_refused_while_scheduled_backups_fail() {
+    let shop = Shop::region(&[]);
+    shop.create();
+    shop.ok("backups shop");
+    let backups = shop.folder(CLUSTER).join("backups");
+    let scheduled = first_entry(backups.clone());
+    shop.ok("backup shop early");
+    // Files take the places of the next checkpoints.
+    for name in [".scheduled", ".named"] {
+        fs::write(backups.join(name), "").expect("a file");
+    }
+    fs::remove_dir_all(scheduled).expect("a deletion");
+    shop.add("late");
+    let refusal = shop.run("restore shop --backup early").expect_err("no restore");
+    assert!(refusal.contains("cannot be saved") && shop.has(CLUSTER, "late"), "{refusal}");
+
+    fs::remove_file(backups.join(".named")).expect("a deletion");
+    shop.ok("restore shop --backup early");
+    assert!(!shop.has(CLUSTER, "late"));
+    let listed = shop.call(Method::GET, &format!("{CLUSTER}/backups"), Value::Null).expect("a list").to_string();
+    let saved = listed.split('"').find(|word| word.starts_with("before-restore-")).expect(&listed);
+    shop.ok(&format!("restore shop --backup {saved}"));
+    assert!(shop.has(CLUSTER, "late"));
+}
+
+#[test]
+fn a_lost_store_is_restored_without_scheduled_backups() {
+    let shop = Shop::region(&[]);
+    shop.create();
+    shop.ok("backup-policy shop --enabled false");
+    shop.ok("backup shop early");
+    shop.ok("stop shop");
+    fs::remove_dir_all(shop.folder(CLUSTER).join("data")).expect("a deletion");
+    shop.run("start shop").expect_err("no start");
+    shop.ok("restore shop --backup early");
+    assert!(shop.has(CLUSTER, "kept"));
+}

@@ -1,9 +1,10 @@
 //! `backups`, `backupPolicies/default` and `restore` of a cluster.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use kelson_common::duration::GoDuration;
+use kelson_wire::kube::Gvr;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -18,6 +19,8 @@ use crate::region::{OperationKind, Region, host_failed};
 /// Most named backups of a cluster, and the highest limit for its scheduled ones.
 const MAX_NAMED: usize = 64;
 const MAX_SCHEDULED: usize = 1000;
+/// Longest wait for a read that shows whether a cluster still has its store.
+const STORE_READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -159,16 +162,33 @@ pub async fn check_point(region: &Region, cluster: &Cluster, point: &RestorePoin
 /// Makes a restore reversible if no journal does. A store that is lost cannot be saved, and must still be restored.
 async fn save_current_state(region: &Region, cluster: &Cluster) -> ArmResult<()> {
     let host = region.backup_host()?;
-    if host.backup_policy(&cluster.uid).is_ok_and(|policy| policy.is_enabled) {
+    // Only a running control plane can tell whether its journal is complete.
+    if let Err(error) = region.wake(&cluster.key()).await {
+        tracing::warn!(%error, "cluster {} does not wake, so its current state is not saved", cluster.name);
+        return Ok(());
+    }
+    let has_journal = host.backup_policy(&cluster.uid).is_ok_and(|policy| policy.is_enabled);
+    if has_journal && host.check_backups(&cluster.uid).await.is_ok() {
         return Ok(());
     }
     let name = format!("before-restore-{}", micros(SystemTime::now()));
     let Err(error) = create(region, cluster, &name).await else { return Ok(()) };
-    if host.check_backups(&cluster.uid).await.is_ok() {
-        return Err(ArmError { message: format!("The current state cannot be saved: {}", error.message), ..error });
+    if has_readable_store(region, cluster).await {
+        let message = format!(
+            "The current state cannot be saved, so the restore could not be undone: {}. Remove the cause, or fork the \
+             backup into a new cluster.",
+            error.message.trim_end_matches('.')
+        );
+        return Err(ArmError::conflict("RestoreFailed", message));
     }
     tracing::warn!(%error, "cluster {} is restored without a backup of its current state", cluster.name);
     Ok(())
+}
+
+async fn has_readable_store(region: &Region, cluster: &Cluster) -> bool {
+    let Ok(Some(kubernetes)) = region.kubernetes(cluster) else { return false };
+    let read = kubernetes.client.get::<Value>(&Gvr::NAMESPACES, "", "kube-system");
+    matches!(tokio::time::timeout(STORE_READ_TIMEOUT, read).await, Ok(Ok(_)))
 }
 
 pub async fn restore(region: &Arc<Region>, request: &Request, cluster: &Cluster) -> ArmResult<Reply> {
@@ -178,6 +198,7 @@ pub async fn restore(region: &Arc<Region>, request: &Request, cluster: &Cluster)
     check_point(region, cluster, &point).await?;
     let key = cluster.key();
     throttle(region, &key)?;
+    check_running(Some(cluster))?;
     save_current_state(region, cluster).await?;
     let begun = region.begin(&key, OperationKind::Update, |record| {
         check_running(record.as_ref())?;

@@ -261,3 +261,16 @@ fn an_update_keeps_the_workload_identity_webhook_that_a_user_has_installed() {
     change(&api, Method::PUT, "", json!({"tags": {"a": "b"}}));
     assert!(kubectl.piped(&["get", "-f", "-"], webhook).0);
 }
+
+#[test]
+fn two_regions_that_allow_real_vms_assign_different_public_addresses() {
+    let programs = tempfile::tempdir().expect("a folder");
+    let regions = [(); 2].map(|()| Region::start(&["--program-dir", &programs.path().display().to_string()]));
+    let [first, second] = regions.each_ref().map(|region| {
+        let api = region.api();
+        api.call(Method::PUT, "/resourceGroups/default", json!({"location": "westus2"}));
+        let path = "/resourceGroups/default/providers/Microsoft.Network/publicIPAddresses/a";
+        api.call(Method::PUT, path, json!({})).1["properties"]["ipAddress"].as_str().expect("an address").to_owned()
+    });
+    assert_ne!(first, second);
+}

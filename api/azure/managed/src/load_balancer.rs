@@ -129,11 +129,23 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
         }
         if !is_internal && let Ok(public) = address.parse() {
             needed.extend(joined.map(|id| id.key().to_owned()));
+            if region.host.is_routed_elsewhere(&cluster.uid, public) {
+                let line = format!(
+                    "SyncLoadBalancerFailed: Service {namespace}/{name}: another cluster on this machine uses \
+                     {address}; stop that cluster, or create the Service again with a new address"
+                );
+                region.host.log(&cluster.uid, COMPONENT, &line);
+                is_complete = false;
+                if !present_address(service).is_empty() {
+                    changes.push((namespace, name, None));
+                }
+                continue;
+            }
             routed.insert(service.metadata().uid().to_owned(), public);
         }
         if address != present_address(service) {
             taken.insert(address.clone());
-            changes.push((namespace, name, address));
+            changes.push((namespace, name, Some(address)));
         }
     }
 
@@ -142,7 +154,8 @@ async fn sync(region: &Region, cluster: &Cluster, kubernetes: &Kubernetes, servi
         region.joined_addresses.put(&cluster.uid, Vec::from_iter(needed.clone())).await?;
     }
     for (namespace, name, address) in changes {
-        let patch = json!({"status": {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}});
+        let ingress = address.map(|address| json!([{"ip": address, "ipMode": "VIP"}]));
+        let patch = json!({"status": {"loadBalancer": {"ingress": ingress}}});
         // One Service that cannot be changed must not keep the others waiting.
         let patched = kubernetes.client.patch_status(&Gvr::SERVICES, namespace, name, PatchKind::Merge, &patch).await;
         is_complete &= patched.is_ok();

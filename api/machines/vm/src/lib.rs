@@ -40,6 +40,7 @@ pub use guest::boot;
 pub use join::join;
 pub use network::members::{KindNetwork, MemberRecord, MemberRole, NetworkMember};
 pub use network::proxy::{NODE_API_PORT, egress_selector};
+pub use network::shared_range::{AddressBlocks, is_routed_elsewhere};
 pub use node_command::NodeCommand;
 pub use nodes::{LoadedImages, RealNodes};
 pub use profile::{check_profile, check_sockets};

@@ -171,6 +171,11 @@ impl Region {
                 fleet,
             });
             region.attach(Arc::<Region>::downgrade(&region));
+            for address in region.public_addresses() {
+                if !region.host.reserve_public_address(address) {
+                    tracing::warn!("another region on this machine may also have assigned {address}");
+                }
+            }
             region.migrate().await.map_err(|error| StoreError::Unavailable(error.message))?;
             region.follow_log_settings().await;
             Ok((region, begun))

@@ -104,15 +104,24 @@ impl Region {
         Ok(body)
     }
 
+    /// The public addresses that the region has assigned.
+    pub(super) fn public_addresses(&self) -> HashSet<Ipv4Addr> {
+        let resources = self.resources_of("Microsoft.Network/publicIPAddresses");
+        let properties = resources.iter().map(|(_, found)| PublicIpAddressProperties::of_resource(found));
+        properties.filter_map(|found| found.ip_address()?.parse().ok()).collect()
+    }
+
     fn complete(&self, id: &ResourceId, body: &mut Value, before: Option<&Value>) -> ArmResult<()> {
         // Outbound addresses come from the end of the range, so that users' addresses have the short numbers.
         let is_outbound = Resource::of(body).tag(MANAGED_TAG).is_some();
         let free_address = || {
-            let addresses = self.resources_of("Microsoft.Network/publicIPAddresses");
-            let addresses = addresses.iter().map(|(_, found)| PublicIpAddressProperties::of_resource(found));
-            let taken: HashSet<Ipv4Addr> = addresses.filter_map(|found| found.ip_address()?.parse().ok()).collect();
+            let taken = self.public_addresses();
             let mut all = (0..ADDRESSES).map(|offset| Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + offset));
-            let is_free = |address: &Ipv4Addr| !taken.contains(address);
+            let is_free = |address: &Ipv4Addr| {
+                !taken.contains(address)
+                    && self.host.reserve_public_address(*address)
+                    && !self.host.is_routed_elsewhere("", *address)
+            };
             if is_outbound { all.rfind(is_free) } else { all.find(is_free) }
         };
         let facts = ServiceFacts { tenant: &self.identity().tenant, now: &now_text(), free_address: &free_address };

@@ -223,6 +223,16 @@ pub trait Host: Send + Sync + 'static {
         plan.map_or(Ok(()), |plan| self.check_real_vms(plan.vms.len()))
     }
 
+    /// Keeps other regions from assigning a public address. Returns `false` if one of them has reserved it.
+    fn reserve_public_address(&self, _address: Ipv4Addr) -> bool {
+        true
+    }
+
+    /// Whether the traffic for a public address goes to a cluster other than this one; with an empty UID, to any.
+    fn is_routed_elsewhere(&self, _uid: &str, _address: Ipv4Addr) -> bool {
+        false
+    }
+
     /// Routes these public addresses, by the UID of their Service, and no others to the real VMs of a cluster.
     ///
     /// # Errors

@@ -24,7 +24,7 @@ use kelson_clusters::region::{
 use kelson_clusters::test_cluster::TestProfile;
 use kelson_common::cidr::Ipv4Net;
 use kelson_common::file::unless_absent;
-use kelson_vm::{Supervisors, VmImage};
+use kelson_vm::{AddressBlocks, Supervisors, VmImage};
 use kelson_wire::kube::Kubeconfig;
 use parking_lot::Mutex;
 use rustix::fs::statvfs;
@@ -65,6 +65,7 @@ pub struct Machine {
     /// Notified of each connection to a sleeping cluster.
     waiting: Arc<tokio::sync::Notify>,
     ports: Ports,
+    address_blocks: AddressBlocks,
     /// Held while a backup is verified. That bounds the memory and the disk space.
     verification: tokio::sync::Mutex<()>,
 }
@@ -117,6 +118,7 @@ impl Machine {
             clocks: Mutex::default(),
             waiting: Arc::default(),
             ports,
+            address_blocks: AddressBlocks::default(),
             verification: tokio::sync::Mutex::default(),
         }
     }
@@ -125,6 +127,10 @@ impl Machine {
     #[must_use]
     pub fn shared_at(self, address: Ipv4Addr, host: String) -> Machine {
         Machine { shared_address: address, shared_host: host, ..self }
+    }
+
+    fn allows_real_vms(&self) -> bool {
+        self.is_real_by_default || !self.real_vms.image().program_folders.is_empty()
     }
 
     fn cluster(&self, uid: &str) -> Arc<Running> {
@@ -317,7 +323,7 @@ impl Host for Machine {
 
     fn check_real_vms(&self, count: usize) -> Result<(), HostError> {
         // A privileged pod can leave its sandbox, so a tenant's tag alone must not give it one.
-        if !self.is_real_by_default && self.real_vms.image().program_folders.is_empty() {
+        if !self.allows_real_vms() {
             return Err(HostError("the region allows no real VMs; start it with --vms real or --program-dir".into()));
         }
         self.real_vms.image().check(count).map_err(failed)
@@ -329,6 +335,14 @@ impl Host for Machine {
         self.known_credentials(uid).ok_or_else(|| HostError("the control plane was stopped meanwhile".into()))?;
         let kubeconfig = folder.join(INTERNAL_KUBECONFIG);
         self.real_vms.apply_with(&folder, &kubeconfig, plan, self.profile(uid)).await.map_err(failed)
+    }
+
+    fn reserve_public_address(&self, address: Ipv4Addr) -> bool {
+        !self.allows_real_vms() || self.address_blocks.reserve(address)
+    }
+
+    fn is_routed_elsewhere(&self, uid: &str, address: Ipv4Addr) -> bool {
+        self.allows_real_vms() && kelson_vm::is_routed_elsewhere(uid, address)
     }
 
     fn set_public_addresses(&self, uid: &str, addresses: &BTreeMap<String, Ipv4Addr>) -> Result<(), HostError> {

@@ -19,4 +19,5 @@ pub mod proxy;
 pub mod proxy_variables;
 pub mod router;
 mod router_rules;
+pub mod shared_range;
 mod subnet;

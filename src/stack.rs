@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Subcommand};
-use kelson_commands::stack::apply;
 use kelson_commands::stack::show::{self, Listing};
 use kelson_commands::stack::source::{
     cluster_context, default_name, files_in, has_system_nodes, inside, inspect, read_variables,
 };
+use kelson_commands::stack::{apply, upgrade};
 use kelson_compose::{self as compose, ConversionContext, Options, Source, dns_label};
 use kelson_kubectl::input::read;
 use kelson_wire::kube::Client;
@@ -76,6 +76,9 @@ struct Creation {
     /// Remove objects of the stack that are no longer described. Volumes stay.
     #[arg(long)]
     prune: bool,
+    /// Also replace the pods that an earlier release deployed. Their Jobs run again, and anonymous volumes are emptied.
+    #[arg(long)]
+    migrate: bool,
 }
 
 #[derive(Args)]
@@ -176,7 +179,7 @@ async fn create(
     context.file_mode = Some(&file_mode);
     let volume_size = &creation.volume_size;
     let options = Options { stack: name, environment, read: &read, list: &list, volume_size, has_system_nodes };
-    let compose::Conversion { stack, external, .. } =
+    let compose::Conversion { mut stack, external, .. } =
         compose::convert_with(input, &options, &context).with_context(|| source.to_owned())?;
     for note in &stack.notes {
         let line = if note.line == 0 { String::new() } else { format!(":{}", note.line) };
@@ -184,6 +187,9 @@ async fn create(
     }
     match client {
         Some(client) => {
+            if !creation.migrate {
+                upgrade::keep_earlier_pods(&client, name, &mut stack.objects).await?;
+            }
             apply::release(&client, name, &external).await?;
             apply::stack(&client, name, &stack.objects, creation.prune).await
         }

@@ -163,3 +163,27 @@ fn a_large_config_is_deployed_and_updated() {
         assert!(printed.contains(&format!("configmap/settings {result}")), "{printed}");
     }
 }
+
+#[test]
+fn a_data_folder_keeps_its_claim_when_other_mounts_change() {
+    let cluster = Cluster::dev(0, &[]);
+    let file = cluster.folder.path().join("compose.yaml");
+    let compose = |more: &str| format!("services: {{db: {{image: a, volumes: ['./all/rows/db:/db', {more}]}}}}");
+    deploy(&cluster, &file, &compose("'./all/rows:/rows'"), &[]);
+    let printed = deploy(&cluster, &file, &compose(""), &[]);
+    assert!(!printed.contains("created") && !printed.contains("kept"), "{printed}");
+
+    std::fs::write(&file, compose("'./all:/all'")).expect("a Compose file");
+    let error = stack(&cluster, &["deploy", "-c", &file.display().to_string(), "shop"]).expect_err("refused");
+    assert!(error.contains("would hide its data"), "{error}");
+}
+
+#[test]
+fn a_job_does_not_run_again_when_another_service_mounts_its_volume() {
+    let cluster = Cluster::dev(0, &[]);
+    let file = cluster.folder.path().join("compose.yaml");
+    let job = "volumes: {v: {}}\nservices:\n  seed: {image: a, volumes: ['v:/v'], deploy: {mode: replicated-job}}";
+    deploy(&cluster, &file, job, &[]);
+    let printed = deploy(&cluster, &file, &format!("{job}\n  web: {{image: a, volumes: ['v:/v']}}"), &[]);
+    assert!(printed.contains("job/seed unchanged"), "{printed}");
+}

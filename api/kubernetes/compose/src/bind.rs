@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use serde_json::{Value as Json, json};
 
 use crate::converter::Converter;
-use crate::error::Result;
+use crate::error::{ComposeError, Result};
 use crate::field::Field;
 use crate::files::{MAX_FILE, file_object};
 use crate::mount::{Kind, Mount};
@@ -41,23 +41,34 @@ impl Converter<'_> {
         let mut folders = BTreeSet::new();
         for (_, service) in self.all_services()? {
             for (_, mount) in self.mounts(&service)? {
-                if let Kind::Bind(path) = &mount.kind
-                    && path.starts_with('.')
-                    && self.is_data_folder(path, &mount)
-                {
-                    folders.insert(normalized(path));
+                let Kind::Bind(path) = &mount.kind else { continue };
+                if !path.starts_with('.') {
+                    continue;
                 }
+                // Data stays in its claim when local files appear, or when only a subfolder is still mounted.
+                let folder = normalized(path);
+                let claimed = folder.ancestors().find(|outer| self.has_claim(outer)).map(Path::to_owned);
+                folders.extend(claimed.or_else(|| self.is_data_folder(path, &mount).then_some(folder)));
             }
         }
         let is_outermost = |folder: &&PathBuf| !folder.ancestors().skip(1).any(|outer| folders.contains(outer));
+        if let Some(inner) = folders.iter().find(|folder| !is_outermost(folder) && self.has_claim(folder)) {
+            let why = format!(
+                "./{} is stored in the claim {}, and mounting a folder above it would hide its data; mount the \
+                 subfolders separately",
+                inner.display(),
+                claim_name(inner)
+            );
+            return Err(ComposeError { line: 0, why });
+        }
         Ok(folders.iter().filter(is_outermost).cloned().collect())
     }
 
+    fn has_claim(&self, folder: &Path) -> bool {
+        self.context.claims.contains(&claim_name(folder))
+    }
+
     fn is_data_folder(&self, path: &str, mount: &Mount) -> bool {
-        // Local files that appear later must not hide the data in the cluster.
-        if self.context.claims.contains(&claim_name(&normalized(path))) {
-            return true;
-        }
         let path = Path::new(path);
         if mount.is_read_only || (self.options.read)(path).is_ok() {
             return false;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use kelson_compose::{MANAGED_LABEL, SERVICE_LABEL, STACK_LABEL};
 use kelson_objects::Object;
+use kelson_objects::batch::Job;
 use kelson_objects::documents::PartialObjectMetadata;
 use kelson_wire::kube::{ApiError, Client, Gvr, ListParams, PatchKind};
 use kelson_wire::url::label_equals;
@@ -28,6 +29,7 @@ pub const KINDS: &[Gvr] = &[
 
 /// What was last applied, under the name that `kubectl apply` uses, too.
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+const FILE_FIELDS: [&str; 2] = ["data", "binaryData"];
 /// Longest wait for the end of an object that is replaced.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(200);
@@ -38,7 +40,7 @@ pub fn of_stack(stack: &str) -> ListParams {
     ListParams { label_selector, ..ListParams::default() }
 }
 
-fn resource_of(kind: &str) -> Result<&'static Gvr> {
+pub(super) fn resource_of(kind: &str) -> Result<&'static Gvr> {
     KINDS.iter().chain([&Gvr::NAMESPACES]).find(|gvr| gvr.kind == kind).with_context(|| format!("unknown kind {kind}"))
 }
 
@@ -46,7 +48,12 @@ fn has_files(gvr: &Gvr) -> bool {
     [Gvr::CONFIG_MAPS, Gvr::SECRETS].contains(gvr)
 }
 
-async fn find(client: &Client, gvr: &Gvr, namespace: &str, name: &str) -> Result<Option<PartialObjectMetadata>> {
+pub(super) async fn find(
+    client: &Client,
+    gvr: &Gvr,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<PartialObjectMetadata>> {
     match client.get(gvr, namespace, name).await {
         Err(error) if error.is_not_found() => Ok(None),
         found => found.map(Some).with_context(|| format!("{} {name}", gvr.kind)),
@@ -144,18 +151,32 @@ async fn is_unserved(client: &Client, gvr: &Gvr, namespace: &str, error: &ApiErr
         && client.list::<Json>(gvr, namespace, &ListParams::default()).await.is_err_and(|error| error.is_not_found())
 }
 
+/// Annotations are limited to 256 KiB, so only the names of files are recorded.
+fn without_contents(mut object: Json) -> Json {
+    for key in FILE_FIELDS {
+        if let Some(files) = object.get_mut(key).and_then(Json::as_object_mut) {
+            files.values_mut().for_each(|content| *content = "".into());
+        }
+    }
+    object
+}
+
+/// What was last applied to an object, without the contents of files; null if that is unknown.
+pub(super) fn last_applied(object: &PartialObjectMetadata) -> Json {
+    let text = object.metadata().annotations().get(APPLIED).unwrap_or_default();
+    without_contents(serde_json::from_str(text).unwrap_or_default())
+}
+
+pub(super) fn has_same_files(one: &Json, other: &Json) -> bool {
+    FILE_FIELDS.iter().all(|key| one.get(key) == other.get(key))
+}
+
 /// Creates an object, or changes what differs from the last time. Returns what was done.
 async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Result<&'static str, ApiError> {
     let object = PartialObjectMetadata::of(object);
     let name = object.metadata().name();
     let mut applied = object.clone();
-    // Annotations are limited to 256 KiB, so only the names of files are recorded.
-    let mut record = object.json().clone();
-    for key in ["data", "binaryData"] {
-        if let Some(files) = record.get_mut(key).and_then(Json::as_object_mut) {
-            files.values_mut().for_each(|content| *content = "".into());
-        }
-    }
+    let record = without_contents(object.json().clone());
     applied.metadata_mut().annotations_mut().insert(APPLIED, record.to_string());
     match client.create::<Json>(gvr, namespace, &applied).await {
         Ok(_) => return Ok("created"),
@@ -163,12 +184,15 @@ async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Re
         Err(_) => {}
     }
     let current: PartialObjectMetadata = client.get(gvr, namespace, name).await?;
-    let last = current.metadata().annotations().get(APPLIED).unwrap_or_default();
-    let last: Json = serde_json::from_str(last).unwrap_or_default();
-    if last == record && ["data", "binaryData"].iter().all(|key| current.json().get(key) == object.json().get(key)) {
+    let last = last_applied(&current);
+    if last == record && has_same_files(current.json(), object.json()) {
         return Ok("unchanged");
     }
     if gvr.kind == "Job" {
+        // Its pod affinity names the other services that share its volumes, and is no reason to rerun it.
+        if without_pod_affinity(last) == without_pod_affinity(record) {
+            return Ok("unchanged");
+        }
         // A job that has begun cannot be changed: it runs anew.
         delete(client, gvr, &current).await?;
         let deadline = Instant::now() + PATIENCE;
@@ -181,6 +205,11 @@ async fn apply(client: &Client, gvr: &Gvr, namespace: &str, object: &Json) -> Re
     }
     let patch = difference(&last, applied.json());
     client.patch::<Json>(gvr, namespace, name, "", PatchKind::Merge, &patch).await.map(|_| "configured")
+}
+
+fn without_pod_affinity(mut job: Json) -> Json {
+    *Job::of_mut(&mut job).spec_mut().template_mut().spec_mut().affinity_mut().pod_affinity_mut() = Json::Null.into();
+    job
 }
 
 /// A merge patch (RFC 7386) to `new`, which removes what was in `last` and is no longer there.

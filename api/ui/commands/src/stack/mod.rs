@@ -4,3 +4,4 @@ pub mod apply;
 mod ownership;
 pub mod show;
 pub mod source;
+pub mod upgrade;

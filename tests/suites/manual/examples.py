@@ -63,7 +63,7 @@ def main() -> None:
     parser.add_argument("--verbose", action="store_true", help="print the output of all commands")
     # The tutorials have their own tests, in tests/commands.
     pages = [page for page in sorted((REPOSITORY / "docs").rglob("*.md")) if page.parent.name != "tutorials"]
-    parser.add_argument("--only", type=Path, nargs="+", default=pages, metavar="PAGE")
+    parser.add_argument("--only", type=Path, nargs="+", default=[REPOSITORY / "README.md", *pages], metavar="PAGE")
     options = parser.parse_args()
 
     results = []

@@ -23,6 +23,8 @@ mod node;
 mod nodesim;
 mod output;
 mod portal;
+#[cfg(test)]
+mod reference;
 mod replay;
 mod run;
 mod scheduler;

@@ -75,7 +75,7 @@ help: ## lists the targets
 
 build: setup
 	@echo "compiling kelson"
-	@cargo build
+	@cargo build --package kelson
 
 .PHONY: editor screenshots
 editor: ## bundles the portal's code editor and icons from api/ui/portal/editor; needs npm
@@ -91,7 +91,7 @@ compile portability-test: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-W
 compile: setup
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about an hour of CPU time on slow cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
-	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --locked --profile $(PROFILE))
+	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --package kelson --locked --profile $(PROFILE))
 
 install: compile files ## program, shell completions and man pages below PREFIX, which is ~/.local
 	@echo "installed $(INSTALLED)/bin/kelson"
@@ -294,6 +294,11 @@ sim-test: share-target
 	@echo "testing the simulation of a cluster (compiles for about two minutes the first time)"
 	@$(SIM) test -q --locked
 
+DENY = bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0 && "$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check
+.PHONY: advisories
+advisories: ## checks the dependencies against RustSec's advisories; needs the internet
+	@$(DENY) advisories
+
 # Clippy compiles the dependencies while the other tools are downloaded.
 .PHONY: lint-files lint-code
 lint: setup ## format, clippy, scripts, dependencies and generated files, on all code including tests
@@ -302,8 +307,7 @@ lint: setup ## format, clippy, scripts, dependencies and generated files, on all
 lint-files:
 	@bash .ci/lint-scripts "$(CACHE)/lint"
 	@bash .ci/lint-action "$(CACHE)/actionlint"
-	@bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0
-	@"$(CACHE)/deny/bin/cargo-deny" --locked --workspace --log-level error check licenses sources bans
+	@$(DENY) licenses sources bans
 	+@bash .ci/generated
 	@$(MAKE) --no-print-directory manual
 	@git ls-files "*.go" | xargs "$$(go env GOROOT)/bin/gofmt" -d
@@ -329,7 +333,10 @@ released: $(RELEASED)/source ## installs the last release in the cache, for upgr
 semver: setup $(RELEASED)/source ## cargo-semver-checks on all crates of the last release
 	@bash .ci/semver "$(CACHE)/semver" "$(RELEASED)"
 
-.PHONY: manual
+.PHONY: manual command-reference
+command-reference: setup ## writes docs/reference/cli.md from the help texts
+	@KELSON_UPDATE_REFERENCE=1 cargo test -q --bin kelson the_command_reference
+
 manual: ## builds the manual into the cache, and checks its links
 	@bash .ci/manual "$(CACHE)/manual"
 

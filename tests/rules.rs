@@ -19,9 +19,12 @@ const KINDS: &str = "api/kubernetes/schema/src/kinds";
 /// Allowed files and folders at the top level.
 const TOP: &[&str] = &[
     ".ci",
+    ".config",
+    ".github",
     ".gitignore",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
+    "CONTRIBUTING.md",
     "Cargo.lock",
     "Cargo.toml",
     "LICENSE",
@@ -33,6 +36,7 @@ const TOP: &[&str] = &[
     "deny.toml",
     "docs",
     "engine",
+    "examples",
     "fuzz",
     "nodesim",
     "raft",
@@ -46,7 +50,7 @@ const TOP: &[&str] = &[
 /// Allowed file extensions.
 const ENDINGS: &[&str] = &[
     "rs", "toml", "md", "proto", "txt", "yaml", "json", "csv", "lock", "go", "mod", "sum", "sh", "svg", "png", "py",
-    "js", "css", "java", "xml",
+    "js", "css", "java", "xml", "yml",
 ];
 
 /// Marks of unfinished work. Also the variable with the path of the sources at compile time: that clone may be gone

@@ -1,5 +1,5 @@
-# Makes a draft of a GitHub release for a tag such as v1.2.3, in the repository that runs it. To use it, copy it to
-# .github/workflows. `make lint` checks it with actionlint; it has not run on GitHub.
+# Makes a draft of a GitHub release for a tag such as v1.2.3, in the repository that runs it.
+# `make lint` checks it with actionlint; it has not run on GitHub.
 name: Publish
 on:
   push:
@@ -28,6 +28,8 @@ jobs:
           go-version-file: tests/upstream/go.mod
           cache: false
       - run: git config --global --add safe.directory "$PWD"
+      - name: Check the dependencies for security advisories
+        run: make advisories
       - run: make release CHECK=1
       - uses: actions/upload-artifact@v4
         with:

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 use kelson_process::log_filter;
 
-/// A Kubernetes-compatible control plane in one program.
+/// A Kubernetes-compatible control plane in one binary.
 #[derive(Parser)]
 #[command(name = "kelson", version, arg_required_else_help = true, disable_help_subcommand = true)]
 pub struct Cli {
@@ -24,13 +24,13 @@ pub enum Command {
     Dev(crate::dev::DevOptions),
     /// Run and manage the servers of a cluster with real containers.
     Server(Box<crate::server::Server>),
-    /// Check this machine and its cluster, and name remedies.
+    /// Check this machine and its cluster, and suggest fixes.
     Doctor(crate::doctor::DoctorOptions),
     /// Remove this machine's server or node, with its data.
     Uninstall(crate::uninstall::UninstallOptions),
     /// Print Kelson's alert rules for Prometheus.
     Alerts(crate::monitoring::AlertsOptions),
-    /// Run the store, with etcd's flags.
+    /// Run the etcd-compatible store.
     #[command(disable_help_flag = true)]
     Store {
         /// etcd's flags, environment (`ETCD_*`) and configuration file.
@@ -48,7 +48,7 @@ pub enum Command {
     Controllers(crate::controllers::ControllersOptions),
     /// Run the scheduler against an API server.
     Scheduler(crate::scheduler::Scheduler),
-    /// Explain why a pod runs where it does, or nowhere.
+    /// Explain why a pod was placed on its node, or is pending.
     #[command(subcommand)]
     Explain(crate::scheduler::Explain),
     /// Compare scheduler profiles on a trace or a cluster's pods.
@@ -65,7 +65,7 @@ pub enum Command {
     /// Join and manage nodes with real containers.
     #[command(subcommand)]
     Node(crate::node::NodeCommand),
-    /// Make simulated nodes or API requests fail.
+    /// Inject faults into simulated nodes or API requests.
     Chaos(crate::chaos::Chaos),
     /// Run a region of managed clusters for az and Terraform.
     Cloud(crate::cloud::Cloud),
@@ -101,7 +101,7 @@ pub enum Command {
     /// Save, record, inspect and restore backups of a store.
     #[command(subcommand)]
     Snapshot(crate::snapshot::Snapshot),
-    /// Move from etcd; with --follow, while its clients go on.
+    /// Migrate from etcd, offline or live with --follow.
     Migrate(crate::snapshot::MigrateOptions),
     /// Replace the control plane of a kubeadm cluster, or go back.
     Adopt(crate::adopt::AdoptFlags),
@@ -130,7 +130,7 @@ pub enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENTS")]
         arguments: Vec<String>,
     },
-    /// Measure Kelson next to etcd or Kubernetes.
+    /// Benchmark Kelson against etcd or Kubernetes.
     #[command(subcommand)]
     Bench(crate::bench::BenchCommand),
     /// Print the completion script for a shell.

@@ -47,7 +47,7 @@ const LEVELS: [&str; 5] = ["error", "warning", "info", "debug", "trace"];
 
 fn time_span(text: &str) -> Result<String, String> {
     let is_span = text.starts_with(|first: char| first.is_ascii_digit()) && text.chars().all(char::is_alphanumeric);
-    if is_span { Ok(text.to_owned()) } else { Err("is no time span such as 30m, 1h or 2d".into()) }
+    if is_span { Ok(text.to_owned()) } else { Err("is not a time span such as 30m, 1h or 2d".into()) }
 }
 
 /// Answers the query.

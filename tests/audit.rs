@@ -83,7 +83,7 @@ impl Audit {
         if node.is_empty() {
             return Ok(());
         }
-        let room = self.room.get(&node).ok_or_else(|| format!("{name} is on {node}, which is no node"))?;
+        let room = self.room.get(&node).ok_or_else(|| format!("{name} is on {node}, which is not a node"))?;
         let load = load(&pod);
         let total = self.used.entry(node.clone()).or_default();
         for (at, amount) in load.iter().enumerate() {

@@ -30,7 +30,7 @@ install_kelson() {
       curl --fail --silent --show-error --location --retry 3 --proto =https --output "$folder/package" --url "$package"
       package=$folder/package
     fi
-    [ -f "$package" ] || fail "$package is no file"
+    [ -f "$package" ] || fail "$package is not a file"
     if [ -n "$sha256" ]; then
       found=$(sha256sum <"$package" | cut -d' ' -f1)
       [ "$found" = "${sha256,,}" ] || fail "the SHA-256 of the package is $found"
@@ -54,7 +54,7 @@ for variable in "${!INPUT_@}"; do
 done
 envtest=${INPUT_ENVTEST:-false} tools=${INPUT_TOOLS:-false} config=${INPUT_CONFIG:-}
 [[ $tools =~ ^(false|real|simulated)$ ]] || fail "the input tools must be real, simulated or false"
-[ -z "$config" ] || [ -f "$config" ] || fail "the input config, $config, is no file"
+[ -z "$config" ] || [ -f "$config" ] || fail "the input config, $config, is not a file"
 
 # The inputs choose between a cluster of `kelson cluster create` and one of kind.
 cluster=${INPUT_CLUSTER-(automatic)}

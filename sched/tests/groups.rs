@@ -142,7 +142,7 @@ impl World {
             let group = id.0 / 100;
             let is_taken = group % 2 == 0 && victims.iter().any(|victim| victim.0 / 100 == group);
             assert!(!is_taken || victims.contains(id), "seed {seed}: a gang is evicted in part");
-            assert!(!victims.contains(id) || pod.priority < priority, "seed {seed}: {id:?} is no victim");
+            assert!(!victims.contains(id) || pod.priority < priority, "seed {seed}: {id:?} is not a victim");
         }
     }
 }

@@ -75,7 +75,7 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     let rest = if rest.is_empty() { Some(Duration::ZERO) } else { interval::parse(rest).ok() };
     let duration = days.zip(rest).map(|(days, rest)| days + rest);
     let allowed = duration.filter(|duration| (1..=36_500 * DAY).contains(&duration.as_secs()));
-    allowed.ok_or_else(|| "is no duration from 1s to 36500d, such as 90s, 12h or 1d12h".into())
+    allowed.ok_or_else(|| "is not a duration from 1s to 36500d, such as 90s, 12h or 1d12h".into())
 }
 
 /// `1d12h`, `1m30s`.

@@ -125,7 +125,7 @@ enum Command {
         #[arg(long)]
         forecast: bool,
     },
-    /// Pay for VMs in advance. Invoices apply it by themselves.
+    /// Buy reserved instances, which invoices apply automatically.
     Reserve(Reserve),
     /// Predict nodes and cost of a planned change.
     Simulate(simulate::Simulate),

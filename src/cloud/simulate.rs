@@ -31,7 +31,7 @@ pub struct Simulate {
 
 fn pair(text: &str) -> Result<(String, String), String> {
     let pair = text.split_once('=').filter(|(pool, value)| !pool.is_empty() && !value.is_empty());
-    pair.map(|(pool, value)| (pool.into(), value.into())).ok_or_else(|| "is no POOL=VALUE".into())
+    pair.map(|(pool, value)| (pool.into(), value.into())).ok_or_else(|| "is not of the form POOL=VALUE".into())
 }
 
 /// Asks the region, and prints its prediction.

@@ -174,7 +174,7 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
     println!("pod {}/{} ({})", explained.namespace, explained.name, explained.scheduler_name);
     match &explained.node {
         Some(node) => println!("bound to {node}; below, what each node would say if it were to be placed anew"),
-        None => println!("not bound; what each node says now"),
+        None => println!("Pending. Filter results by node:"),
     }
     if let Some(held) = &explained.held {
         println!("not placed: {held}");

@@ -58,7 +58,7 @@ pub async fn run(options: RestoreOptions) -> Result<()> {
         return spawn_blocking(move || import(&db, directory, options.bump_revision)).await?;
     }
     if options.file.is_dir() || location.starts_with("s3://") {
-        bail!("{location} is no snapshot file: a continuous backup needs --key-file");
+        bail!("{location} is not a snapshot file: a continuous backup needs --key-file");
     }
     let sum = if options.skip_hash_check { Sum::Ignored } else { Sum::Needed };
     spawn_blocking(move || into(&file::open(&options.file, sum)?, config, options.bump_revision)).await?

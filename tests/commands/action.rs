@@ -126,7 +126,7 @@ fn inputs_that_cannot_work_are_refused_before_anything_is_installed() {
         (&[("install_only", "true"), ("cloud_provider", "true")], "need a cluster"),
         (&[("registry", "true"), ("registry_name", "a b")], "must be a host name"),
         (&[("cluster_name", "a\nkind=/bin/false")], "must be one line"),
-        (&[("config", "absent.yaml")], "is no file"),
+        (&[("config", "absent.yaml")], "is not a file"),
     ] {
         let output = action(&user, "run.sh", inputs).output().expect("bash starts");
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");

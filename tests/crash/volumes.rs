@@ -245,7 +245,7 @@ impl Audit {
     fn put_pod(&mut self, path: &str, last: Option<&Value>, pod: &Value) -> Result<(), String> {
         let ordinal = path.rsplit('-').next().and_then(|ordinal| ordinal.parse::<i64>().ok());
         if ordinal.is_none_or(|ordinal| ordinal >= REPLICAS) {
-            return Err(format!("{path} is no ordinal of the StatefulSet"));
+            return Err(format!("{path} is not an ordinal of the StatefulSet"));
         }
         if text(pod, "/status/phase") == "Failed" {
             return Err(format!("{path} failed: {}", pod["status"]));

@@ -27,7 +27,7 @@ fn real_time() -> u64 {
 
 #[track_caller]
 pub(super) fn seconds(time: &str) -> u64 {
-    let time: SystemTime = timestamp::parse(time).unwrap_or_else(|| panic!("{time:?} is no time"));
+    let time: SystemTime = timestamp::parse(time).unwrap_or_else(|| panic!("{time:?} is not a time"));
     time.duration_since(UNIX_EPOCH).expect("after 1970").as_secs()
 }
 

@@ -111,7 +111,7 @@ fn the_scheduler_tells_what_it_did_and_why() {
     let (success, text, error) = explain("large", &[]);
     assert!(success, "{error}");
     assert!(!text.contains('\u{1b}'), "no colours into a pipe:\n{text}");
-    for part in ["not bound", "0/3 nodes are available", "Insufficient cpu", "node-0, node-1", "TaintToleration"] {
+    for part in ["Pending.", "0/3 nodes are available", "Insufficient cpu", "node-0, node-1", "TaintToleration"] {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }
     let (success, _, error) = explain("absent", &[]);

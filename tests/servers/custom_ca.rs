@@ -114,7 +114,7 @@ fn a_ca_that_cannot_serve_is_refused_with_the_reason() {
     for (key, flags, reason) in [
         ("rsa:1024", CA, "must be RSA with 2048"),
         ("ed25519", CA, "must be RSA with 2048"),
-        (P256, "-addext basicConstraints=CA:FALSE", "is no CA"),
+        (P256, "-addext basicConstraints=CA:FALSE", "is not a CA"),
         (P256, &CA.replace("keyCertSign", "digitalSignature"), "lacks keyCertSign"),
         (P256, &format!("{CA} -addext extendedKeyUsage=serverAuth"), "extended key usage lacks"),
         (P256, &format!("{CA} -addext 'nameConstraints=permitted;DNS:example.test'"), "name constraints"),

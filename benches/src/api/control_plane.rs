@@ -40,7 +40,7 @@ impl Side {
     pub fn new(name: &'static str, program: &Path, store: &Path) -> Result<Side> {
         let text = version_as("kube-apiserver", program)?;
         let Some(version) = text.strip_prefix("Kubernetes ") else {
-            bail!("{} is no kube-apiserver: --version says {text:?}", program.display());
+            bail!("{} is not kube-apiserver: --version says {text:?}", program.display());
         };
         Ok(Side { name, version: version.into(), program: program.into(), store: store.into() })
     }

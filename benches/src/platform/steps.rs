@@ -156,7 +156,7 @@ async fn custom_objects(meter: &mut Meter<'_>, user: &Client, pods: usize) -> Re
     }
     let list_pods = async |_| {
         let answer = user.send(Method::GET, PODS, Protobuf, ("", Bytes::new())).await?;
-        let mut envelope = Contents::decode(answer.strip_prefix(b"k8s\0").context("the answer is no protobuf")?)?;
+        let mut envelope = Contents::decode(answer.strip_prefix(b"k8s\0").context("the answer is not protobuf")?)?;
         let found = Contents::decode(envelope.values.pop().unwrap_or_default())?.values.len();
         ensure!(found == pods, "the answer has {found} pods, not {pods}");
         Ok(())

@@ -93,7 +93,7 @@ fn a_mistake_in_the_syntax_of_the_only_sample_is_named() {
     let Some(user) = developer() else { return };
     fs::write(user.path("config/samples/example_v1_shop.yaml"), "kind: Shop\nspec:\n  size: 1\n city: Oslo\n").unwrap();
     let (_, errors) = run(&user, "kelson check", 2);
-    assert!(errors.contains("correct config/samples/example_v1_shop.yaml, which is no manifest"), "{errors}");
+    assert!(errors.contains("correct config/samples/example_v1_shop.yaml, which is not a manifest"), "{errors}");
 }
 
 #[test]

@@ -117,7 +117,7 @@ def checks_change_nothing(upgrader: Upgrader) -> None:
     upgrader.refuses("default/forbidden again")
     upgrader.refuses("is another machine", f"--host=worker-1={upgrader.machines[0].address}")
     upgrader.refuses("is another machine", f"--host=server-3={upgrader.machines[1].address}")
-    upgrader.refuses("is no worker", "--skip=server-1")
+    upgrader.refuses("is not a worker", "--skip=server-1")
     assert upgrader.run(0, "--dry-run").count("pending") == len(upgrader.machines)
     assert not any(machine.path("/var/lib/kelson-install").exists() for machine in upgrader.machines)
     assert not upgrader.restarted and not cordoned(upgrader.cluster)

@@ -57,7 +57,7 @@ impl<'a> QueryRun<'a> {
     pub fn aggregate(&self, name: &str, arguments: &[Expr], place: Place, scope: &ColumnScope) -> Result<Aggregate> {
         let found = AGGREGATES.iter().find(|(known, ..)| *known == name);
         let &(_, kind, prefix, has_condition) =
-            found.ok_or_else(|| place.error(format!("{name}() is no aggregate, and summarize needs one")))?;
+            found.ok_or_else(|| place.error(format!("{name}() is not an aggregate, and summarize needs one")))?;
         let takes = |least: usize| {
             let message = format!("{name}() takes at least {least} arguments");
             if arguments.len() >= least { Ok(()) } else { Err(place.error(message)) }

@@ -181,7 +181,7 @@ impl<'a> Lexer<'a> {
             self.take(2);
             let digits = self.take_while(|letter| letter.is_ascii_alphanumeric());
             let number =
-                i64::from_str_radix(digits, 16).map_err(|_| place.error(format!("0x{digits} is no number")))?;
+                i64::from_str_radix(digits, 16).map_err(|_| place.error(format!("0x{digits} is not a number")))?;
             return Ok(Token::Literal(Value::Long(number)));
         }
         let mut number = self.take_while(|letter| letter.is_ascii_digit()).to_owned();
@@ -200,7 +200,7 @@ impl<'a> Lexer<'a> {
             number = format!("{number}e{sign}{}", self.take_while(|letter| letter.is_ascii_digit()));
         }
         let unit = self.take_while(|letter| letter.is_alphanumeric() || letter == '_');
-        let wrong = || place.error(format!("{number}{unit} is no number and no time span such as 5m or 1d"));
+        let wrong = || place.error(format!("{number}{unit} is neither a number nor a time span such as 5m or 1d"));
         if !unit.is_empty() {
             let ticks = unit_ticks(unit).ok_or_else(wrong)? as f64 * number.parse::<f64>().map_err(|_| wrong())?;
             return crate::value::truncate(ticks.round())

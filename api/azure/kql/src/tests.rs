@@ -210,7 +210,7 @@ fn mistakes_are_named_with_their_place() {
         ),
         ("Lines\n| where Text = 'a'", "line 2, column 14: = gives a name; to compare, write =="),
         ("Line | count", "there is no table Line; did you mean Lines?"),
-        ("Lines | wher Text == 'a'", "wher is no operator; did you mean where?"),
+        ("Lines | wher Text == 'a'", "wher is not an operator; did you mean where?"),
         ("Lines | where contains(Text, 'a')", "there is no function contains()"),
         ("Lines | where tostrin(Text) == ''", "did you mean tostring()?"),
         ("Lines | where substring(Text) == ''", "substring() takes 2 to 3 arguments, not 1"),
@@ -224,7 +224,7 @@ fn mistakes_are_named_with_their_place() {
         ("Lines | where TimeGenerated > datetime(yesterday)", "is not a datetime literal"),
         ("let a = 5;", "the query is missing"),
         ("let f = (x:long) { x + 1 }; print f(1)", "functions made with let are not supported"),
-        ("Lines | join kind=outer Lines on Text", "outer is no kind of join"),
+        ("Lines | join kind=outer Lines on Text", "outer is not a join kind"),
         ("", "the query is missing"),
         ("Lines | take 5 5", "expected the end of the query"),
     ] {

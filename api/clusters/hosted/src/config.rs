@@ -37,7 +37,7 @@ impl ChartValues {
     pub fn from_environment() -> Result<ChartValues> {
         let values: ChartValues = serde_json::from_str(&variable(VARIABLE)?).context("the values of the chart")?;
         for range in &values.control_planes.allowed_egress {
-            ensure!(cidr::parse(range).is_some(), "controlPlanes.allowedEgress: {range} is no CIDR");
+            ensure!(cidr::parse(range).is_some(), "controlPlanes.allowedEgress: {range} is not a valid CIDR");
         }
         Ok(values)
     }

@@ -86,7 +86,7 @@ impl FileTree {
     /// A manifest can come from the pod of a tenant.
     pub fn resolve(&self, path: &str) -> Result<PathBuf> {
         let is_inside = Path::new(path).components().all(|part| matches!(part, Component::Normal(_)));
-        ensure!(is_inside && !path.is_empty(), "{path:?} is no relative path");
+        ensure!(is_inside && !path.is_empty(), "{path:?} is not a relative path");
         Ok(self.0.join(path))
     }
 

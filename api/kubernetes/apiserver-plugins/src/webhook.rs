@@ -128,7 +128,7 @@ impl Endpoint {
     fn check(&self) -> Result<(), String> {
         let uri = self.url.parse::<http::Uri>().ok();
         if !uri.is_some_and(|uri| matches!(uri.scheme_str(), Some("https" | "http"))) {
-            return Err(format!("the server {:?} is no URL with https:// or http://", self.url));
+            return Err(format!("the server {:?} is not a URL with https:// or http://", self.url));
         }
         if !self.certificate_authority.is_empty() {
             Verifier::new("certificate-authority", self.certificate_authority.as_bytes()).map_err(|e| e.to_string())?;
@@ -236,7 +236,7 @@ impl Webhook {
     {
         let answer = self.post(review.to_string().into(), timeout).await?;
         // The parser's message could quote a token.
-        let malformed = |_| CallFailure::new("the answer of the webhook is no review");
+        let malformed = |_| CallFailure::new("the answer of the webhook is not a review");
         let mut answer: serde_json::Map<String, Value> = serde_json::from_slice(&answer).map_err(malformed)?;
         let mut status = answer.remove("status").unwrap_or_default();
         remove_nulls(&mut status);

@@ -236,7 +236,7 @@ impl Converter<'_> {
             if text == dns_label(text) {
                 pod.set_hostname(text);
             } else {
-                self.note_at(&hostname, format!("{text:?} is no name for a pod; the pod's own name is used"));
+                self.note_at(&hostname, format!("{text:?} is not a valid pod name; the pod's own name is used"));
             }
         }
 
@@ -259,7 +259,7 @@ impl Converter<'_> {
         for (host, address) in pairs {
             let address = address.unwrap_or_default().trim_matches(['[', ']', ' ']).to_owned();
             if address.parse::<std::net::IpAddr>().is_err() {
-                self.note_at(&hosts, format!("{host} is left out: {address:?} is no address"));
+                self.note_at(&hosts, format!("{host} is left out: {address:?} is not an address"));
                 continue;
             }
             pod.host_aliases_mut().push(json!({"ip": address, "hostnames": [host]}));
@@ -292,7 +292,7 @@ fn amounts(cpus: &Field, memory: &Field) -> Result<Vec<(&'static str, String)>> 
     let mut amounts = Vec::new();
     if let Some(count) = cpus.optional_number::<f64>()? {
         if !(0.0..1e6).contains(&count) {
-            return Err(cpus.error(format!("{count} is no number of CPUs")));
+            return Err(cpus.error(format!("{count} is not a number of CPUs")));
         }
         amounts.push(("cpu", format!("{}m", (count * 1000.0).round())));
     }

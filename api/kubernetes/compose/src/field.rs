@@ -82,7 +82,7 @@ impl<'n> Field<'n> {
     /// A number, also one in quotes.
     pub fn number<T: std::str::FromStr>(&self) -> Result<T> {
         let text = self.text()?.trim();
-        text.parse().map_err(|_| self.error(format!("{text:?} is no number that fits")))
+        text.parse().map_err(|_| self.error(format!("{text:?} is not a number in the allowed range")))
     }
 
     /// A number, unless it is null.
@@ -105,7 +105,8 @@ impl<'n> Field<'n> {
         // A bare number means seconds to people; Docker refuses it.
         let duration = GoDuration::parse(text).or_else(|_| GoDuration::parse(&format!("{text}s")));
         let duration = duration.ok().and_then(GoDuration::non_negative).filter(|duration| *duration <= MAX_DURATION);
-        let duration = duration.ok_or_else(|| self.error(format!("{text:?} is no duration such as 10s or 1m30s")))?;
+        let duration =
+            duration.ok_or_else(|| self.error(format!("{text:?} is not a duration such as 10s or 1m30s")))?;
         Ok(duration.as_secs() + u64::from(duration.subsec_nanos() > 0))
     }
 
@@ -120,9 +121,10 @@ impl<'n> Field<'n> {
             "m" => 20,
             "g" => 30,
             "t" => 40,
-            _ => return Err(self.error(format!("{text:?} is no size such as 256M"))),
+            _ => return Err(self.error(format!("{text:?} is not a size such as 256M"))),
         };
-        let number: f64 = number.trim().parse().map_err(|_| self.error(format!("{text:?} is no size such as 256M")))?;
+        let number: f64 =
+            number.trim().parse().map_err(|_| self.error(format!("{text:?} is not a size such as 256M")))?;
         let bytes = number * (1u64 << shift) as f64;
         if (0.0..1e18).contains(&bytes) { Ok(bytes as u64) } else { Err(self.error(format!("{text:?} does not fit"))) }
     }

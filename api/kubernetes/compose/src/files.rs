@@ -154,5 +154,5 @@ fn octal(field: &Field) -> Result<u32> {
     let text = field.text()?.trim();
     let digits = text.strip_prefix("0o").unwrap_or(text);
     let mode = u32::from_str_radix(digits, 8).ok().filter(|mode| *mode <= 0o777);
-    mode.ok_or_else(|| field.error(format!("{text:?} is no file mode such as 0440")))
+    mode.ok_or_else(|| field.error(format!("{text:?} is not a file mode such as 0440")))
 }

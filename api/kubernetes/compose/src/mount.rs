@@ -65,10 +65,10 @@ impl Converter<'_> {
             ["", ..] => return Err(item.error(format!("the source of {text:?} is empty; is a variable not set?"))),
             [source, target] => (*source, *target, ""),
             [source, target, options] => (*source, *target, *options),
-            _ => return Err(item.error(format!("{text:?} is no SOURCE:TARGET:OPTIONS"))),
+            _ => return Err(item.error(format!("{text:?} is not of the form SOURCE:TARGET:OPTIONS"))),
         };
         if !target.starts_with('/') {
-            return Err(item.error(format!("the target {target:?} is no absolute path")));
+            return Err(item.error(format!("the target {target:?} is not an absolute path")));
         }
         let kind = match source {
             "" => Kind::Anonymous,

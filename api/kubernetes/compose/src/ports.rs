@@ -122,7 +122,7 @@ fn parse_range(item: &Field, text: &str) -> Result<Vec<u16>> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last && last - first < MAX_RANGE => Ok((first..=last).collect()),
-        _ => Err(item.error(format!("{text:?} is no port and no range of up to {MAX_RANGE} ports"))),
+        _ => Err(item.error(format!("{text:?} is neither a port nor a range of up to {MAX_RANGE} ports"))),
     }
 }
 

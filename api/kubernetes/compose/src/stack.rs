@@ -107,7 +107,7 @@ fn convert_node(top: &Node, options: &Options, context: &ConversionContext, unse
     }
     if options.stack != dns_label(options.stack) {
         let fixed = dns_label(options.stack);
-        let why = format!("the stack's name {:?} is no name of a namespace; {fixed:?} would be", options.stack);
+        let why = format!("the stack's name {:?} is not a valid namespace name; {fixed:?} would be", options.stack);
         return Err(ComposeError { line: 0, why });
     }
 

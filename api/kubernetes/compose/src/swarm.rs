@@ -80,7 +80,7 @@ struct StackFile {
 pub fn stacks(inspected: &[u8], default: &str) -> Result<BTreeMap<String, Json>, String> {
     let text = kelson_common::text::decode(inspected).map_err(|error| error.to_string())?;
     let services: Vec<Json> = serde_json::from_str(&text)
-        .map_err(|error| format!("this is no output of `docker service inspect`: {error}"))?;
+        .map_err(|error| format!("this is not the output of `docker service inspect`: {error}"))?;
 
     let mut stacks: BTreeMap<String, Json> = BTreeMap::new();
     for service in &services {

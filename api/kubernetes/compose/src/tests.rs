@@ -249,13 +249,13 @@ fn mistakes_are_named_with_line_and_path() {
     for (text, wanted) in [
         (service("imge: x"), "line 4: services.web has no key imge; did you mean image?"),
         (service("\tports: []"), "line 4: the line is indented with a tab"),
-        (service("ports: ['80:x']"), "line 4: services.web.ports[0]: \"x\" is no port"),
+        (service("ports: ['80:x']"), "line 4: services.web.ports[0]: \"x\" is not a port"),
         (service("volumes: ['data:/x']"), "data is not declared below volumes"),
         (service("volumes: ['~/src:/x']"), "~/src is on this machine, not on the nodes"),
         (service("networks: [front]"), "front is not declared below networks"),
         (service("image: b"), "line 4: the key image is there twice"),
-        (service("deploy: {replicas: many}"), "services.web.deploy.replicas: \"many\" is no number"),
-        (service("healthcheck: {test: a, interval: soon}"), "\"soon\" is no duration"),
+        (service("deploy: {replicas: many}"), "services.web.deploy.replicas: \"many\" is not a number"),
+        (service("healthcheck: {test: a, interval: soon}"), "\"soon\" is not a duration"),
         (service("command: 'a \"b'"), "is never closed"),
         ("services:\n  web:\n    build: .\n".into(), "services.web: needs an image; build alone is not enough"),
         (

@@ -155,7 +155,7 @@ impl Converter<'_> {
         let (key, value, is_equal) = match (text.split_once("!="), text.split_once("==")) {
             (Some((key, value)), _) => (key.trim(), value.trim(), false),
             (_, Some((key, value))) => (key.trim(), value.trim(), true),
-            _ => return Err(field.error(format!("{text:?} is no constraint such as node.labels.disk == ssd"))),
+            _ => return Err(field.error(format!("{text:?} is not a constraint such as node.labels.disk == ssd"))),
         };
         let value = value.trim_matches(['"', '\'']);
         let (key, value) = match key {

@@ -307,7 +307,7 @@ async fn two_thousand_pods_fill_two_hundred_nodes_exactly_through_losses_and_res
     let pods = world.until("all bound", |pods| pods.len() == 2_000 && all_bound(pods)).await;
     let errors = second.metrics.attempts(Attempt::Error);
     second.stop().await;
-    assert_eq!(errors, 0, "a binding that was lost, or is there already, is asked about, and is no failure");
+    assert_eq!(errors, 0, "a binding that was lost, or is there already, is asked about, and is not a failure");
     assert_eq!(requested(&pods).values().filter(|sum| **sum == 1_000).count(), 200);
     assert!(lost.load(Ordering::Relaxed) > 100, "the network was not lossy");
     for pod in before.iter().filter(|pod| !node_of(pod).is_empty()) {

@@ -184,7 +184,7 @@ impl Allocator {
         let spec = &service.spec;
         let requested = Some(&spec.load_balancer_ip).filter(|text| !text.is_empty());
         let requested =
-            requested.map(|text| text.parse().map_err(|_| format!("loadBalancerIP {text:?} is no address")));
+            requested.map(|text| text.parse().map_err(|_| format!("loadBalancerIP {text:?} is not an address")));
         let requested: Option<IpAddr> = requested.transpose()?;
         let ports: Vec<String> = spec.ports.iter().map(|port| format!("{}/{}", port.port, port.protocol)).collect();
         let families = service.families();

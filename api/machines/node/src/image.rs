@@ -80,7 +80,7 @@ fn files(given: &[String]) -> Result<Vec<ImageEntry>> {
     let mut contents = Vec::new();
     for file in given {
         let (source, target) = file.split_once('=').unwrap_or((file.as_str(), ""));
-        let name = Path::new(source).file_name().with_context(|| format!("{source:?} is no file"))?;
+        let name = Path::new(source).file_name().with_context(|| format!("{source:?} is not a file"))?;
         let path = if target.is_empty() { format!("/bin/{}", name.to_string_lossy()) } else { target.into() };
         ensure!(path.starts_with('/'), "{path:?} is not an absolute path");
         let data = match first_paths.get(source) {
@@ -103,7 +103,7 @@ fn shell(busybox: &Path) -> Result<Vec<ImageEntry>> {
     let cannot = || format!("cannot use {}", busybox.display());
     let program = std::fs::read(busybox).with_context(cannot)?;
     let list = std::process::Command::new(busybox).arg("--list").output().with_context(cannot)?;
-    ensure!(list.status.success(), "{} is no busybox: it does not know --list", busybox.display());
+    ensure!(list.status.success(), "{} is not BusyBox: it does not know --list", busybox.display());
     let names = String::from_utf8_lossy(&list.stdout).into_owned();
     let names = names.lines().filter(|name| !matches!(*name, "sh" | "busybox" | ""));
     let link = |name: &str| ImageEntry { path: format!("/bin/{name}"), data: EntryData::Link("/bin/busybox".into()) };

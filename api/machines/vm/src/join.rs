@@ -27,7 +27,8 @@ const OWNER: &str = "pool";
 /// If the ticket is invalid, or the machine cannot be a node.
 pub async fn join(ticket: &Path, image: &VmImage, folder: PathBuf, stop: CancellationToken) -> Result<()> {
     let text = std::fs::read(ticket).with_context(|| format!("cannot read {}", ticket.display()))?;
-    let ticket: Ticket = serde_json::from_slice(&text).with_context(|| format!("{} is no ticket", ticket.display()))?;
+    let ticket: Ticket =
+        serde_json::from_slice(&text).with_context(|| format!("{} is not a ticket", ticket.display()))?;
     let mut node = registration::node(&ticket.node, &ticket.bootstrap, image, folder)?;
     node.ends_containers = true;
     let (sender, ready) = oneshot::channel();

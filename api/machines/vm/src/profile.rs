@@ -28,7 +28,7 @@ pub fn check_profile(profile: &TestProfile) -> Result<()> {
     }
     for domain in profile.kind_cluster.iter().flat_map(|kind| kind.dns_search.iter().flatten()) {
         let is_valid = domain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
-        ensure!(is_valid, "dnsSearch: {domain:?} is no domain; write each one as an entry of its own");
+        ensure!(is_valid, "dnsSearch: {domain:?} is not a domain; write each one as an entry of its own");
     }
     for name in profile.kube_proxy_config.keys() {
         ProgramOverrides::check_proxy_setting(name).context("kubeProxyConfig")?;

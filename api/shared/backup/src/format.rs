@@ -97,7 +97,7 @@ pub fn decrypt(mut file: impl Read, mut content: impl Write, secret: &str) -> Re
         }
     };
     if read(MAGIC.len())? != MAGIC {
-        return Err(BackupError::Damaged("it is no backup, or one of a later release"));
+        return Err(BackupError::Damaged("it is not a backup, or is one of a later release"));
     }
     let mut cipher = ChunkCipher::new(secret, &read(SALT_BYTES)?)?;
     cipher.open(&mut read(TAG_BYTES)?).ok_or(BackupError::WrongSecret)?;

@@ -15,7 +15,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The file has another format, or its beginning is corrupted.
-    #[error("{} is no etcd backend file: {reason}", .path.display())]
+    #[error("{} is not an etcd backend file: {reason}", .path.display())]
     Foreign { path: PathBuf, reason: String },
     /// A page violates the format.
     #[error("{} is damaged: page {page}: {reason}", .path.display())]

@@ -44,7 +44,7 @@ pub async fn sign_in(server: &Kubeconfig, text: &str, tables: &Arc<Tables>) -> R
 }
 
 pub fn parse_kubeconfig(text: &str) -> Result<Config, String> {
-    let read = yaml::to_json(text.as_bytes()).map_err(|error| format!("This is no kubeconfig: {error}"))?;
+    let read = yaml::to_json(text.as_bytes()).map_err(|error| format!("This is not a kubeconfig: {error}"))?;
     Ok(read.value.into())
 }
 

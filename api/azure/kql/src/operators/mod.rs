@@ -129,7 +129,7 @@ impl<'a> QueryRun<'a> {
     fn column(&self, name: &str, place: Place, plan: &QueryPlan) -> Result<usize> {
         match self.compile(&Expr::Name(name.into(), place), &scope(plan))?.expr {
             Compiled::Column(at) => Ok(at),
-            _ => Err(place.error(format!("{name} is no column"))),
+            _ => Err(place.error(format!("{name} is not a column"))),
         }
     }
 

@@ -127,7 +127,7 @@ impl Parser {
             }
             "=" => Err(place.error("= gives a name; to compare, write ==")),
             "like" | "LIKE" | "&&" | "||" => Err(place.error(format!(
-                "{word} is no operator; there are and, or, contains, has, startswith and matches regex"
+                "{word} is not an operator; there are and, or, contains, has, startswith and matches regex"
             ))),
             _ => Ok(*value),
         }

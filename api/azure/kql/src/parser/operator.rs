@@ -90,7 +90,7 @@ impl Parser {
             other => {
                 let near = kelson_common::text::closest(other, OPERATORS.iter().copied());
                 let near = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
-                return Err(place.error(format!("{other} is no operator{near} There are {}", OPERATORS.join(", "))));
+                return Err(place.error(format!("{other} is not an operator{near} There are {}", OPERATORS.join(", "))));
             }
         })
     }
@@ -177,7 +177,7 @@ impl Parser {
             let known = JOINS.iter().find(|(known, _)| *known == name);
             let names = || JOINS.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
             let found =
-                known.ok_or_else(|| place.error(format!("{name} is no kind of join; there are {}", names())))?.1;
+                known.ok_or_else(|| place.error(format!("{name} is not a join kind; there are {}", names())))?.1;
             kind = if default == JoinKind::Lookup && found == JoinKind::LeftOuter { default } else { found };
         }
         self.options()?;

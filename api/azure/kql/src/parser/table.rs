@@ -120,7 +120,7 @@ impl Parser {
     pub fn type_name(&mut self) -> Result<Type> {
         let place = self.place();
         let name = self.name()?;
-        Type::parse(&name).ok_or_else(|| place.error(format!("{name} is no type")))
+        Type::parse(&name).ok_or_else(|| place.error(format!("{name} is not a type")))
     }
 
     /// `name = expression`, or an expression.

@@ -128,7 +128,7 @@ pub fn flags(
         let Some(field) = config.and_then(|config| config.get(key)) else { continue };
         let mut flags = field.texts()?;
         if let Some(name) = flags.keys().find(|name| !name.starts_with("--")) {
-            return Err(field.error(format!("{name} is no flag: it begins with two dashes")));
+            return Err(field.error(format!("{name} is not a flag: it begins with two dashes")));
         }
         let fixed = FIXED.iter().find(|(name, _)| name == component).map_or(&[][..], |(_, flags)| flags);
         for (name, value) in fixed {
@@ -147,7 +147,7 @@ pub fn flags(
     }
     let seconds = |component: &str, flag: &str| {
         let text = all.get(component).and_then(|flags| flags.get(flag)).map_or("", String::as_str);
-        let why = format!("{flag} {text:?} is no duration such as 40s or 5m0s");
+        let why = format!("{flag} {text:?} is not a duration such as 40s or 5m0s");
         let duration = GoDuration::parse(text).ok().and_then(GoDuration::non_negative);
         duration.map(|duration| duration.as_secs_f64()).ok_or(ModelError { path: format!("{component}Config"), why })
     };

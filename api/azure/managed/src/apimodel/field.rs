@@ -44,7 +44,7 @@ impl<'j> Field<'j> {
         let number = self.json.as_u64().or_else(|| self.json.as_f64().and_then(whole));
         let number = number.or_else(|| self.json.as_str()?.trim().parse().ok());
         let number = number.and_then(|number| u32::try_from(number).ok());
-        number.ok_or_else(|| self.error(format!("{} is no whole number from 0", self.json)))
+        number.ok_or_else(|| self.error(format!("{} is not a whole number of 0 or more", self.json)))
     }
 
     pub fn flag(&self) -> Result<bool> {
@@ -75,11 +75,11 @@ impl<'j> Field<'j> {
 pub fn set(model: &mut Json, values: &[String]) -> Result<()> {
     for value in values {
         let fail = |why: &str| ModelError { path: format!("--set {value}"), why: why.into() };
-        let (path, new) = value.split_once('=').ok_or_else(|| fail("is no PATH=VALUE"))?;
-        let mut at = entry(model, "properties").ok_or_else(|| fail("the model is no map"))?;
+        let (path, new) = value.split_once('=').ok_or_else(|| fail("is not of the form PATH=VALUE"))?;
+        let mut at = entry(model, "properties").ok_or_else(|| fail("the model is not a map"))?;
         for step in path.split('.') {
             let (key, index) = step.split_once('[').unwrap_or((step, ""));
-            at = entry(at, key).ok_or_else(|| fail("the path leads through a value that is no map"))?;
+            at = entry(at, key).ok_or_else(|| fail("the path leads through a value that is not a map"))?;
             let Some(index) = index.strip_suffix(']') else {
                 if index.is_empty() {
                     continue;
@@ -91,7 +91,7 @@ pub fn set(model: &mut Json, values: &[String]) -> Result<()> {
             if at.is_null() {
                 *at = Json::Array(Vec::new());
             }
-            let items = at.as_array_mut().ok_or_else(|| fail("an index on a value that is no list"))?;
+            let items = at.as_array_mut().ok_or_else(|| fail("an index on a value that is not a list"))?;
             if items.len() <= index {
                 items.resize(index + 1, Json::Null);
             }

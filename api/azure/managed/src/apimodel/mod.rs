@@ -67,7 +67,7 @@ fn read_for(content: &[u8], overrides: &Overrides, is_self_managed: bool) -> Res
             line if line.starts_with("```") => "; the line is Markdown",
             _ => "",
         };
-        fail(format!("this is no JSON: {error}{hint}"))
+        fail(format!("this is not valid JSON: {error}{hint}"))
     })?;
     field::set(&mut json, &overrides.set)?;
     let mut notes = Vec::new();

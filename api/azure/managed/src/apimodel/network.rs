@@ -103,7 +103,7 @@ fn services(range: Option<Field>, dns: Option<Field>) -> Result<(String, String)
         (None, Some(one)) => return Err(one.error("needs serviceCidr beside it")),
     };
     let subnet = subnet(&range)?;
-    let address: Ipv4Addr = dns.text()?.parse().map_err(|_| dns.error("is no IPv4 address"))?;
+    let address: Ipv4Addr = dns.text()?.parse().map_err(|_| dns.error("is not an IPv4 address"))?;
     // The first address of the range is that of the API server.
     if !(subnet.network().to_bits() + 2..subnet.broadcast().to_bits()).contains(&address.to_bits()) {
         return Err(dns.error(format!("{address} is not inside of {}, or is its first or last address", range.text()?)));
@@ -115,5 +115,5 @@ fn services(range: Option<Field>, dns: Option<Field>) -> Result<(String, String)
 fn subnet(field: &Field) -> Result<Ipv4Net> {
     let text = field.text()?;
     let range = ipv4_range::parse(text).filter(|range| (1..=30).contains(&range.prefix_len()));
-    range.ok_or_else(|| field.error(format!("{text:?} is no IPv4 range such as 10.0.0.0/16")))
+    range.ok_or_else(|| field.error(format!("{text:?} is not an IPv4 range such as 10.0.0.0/16")))
 }

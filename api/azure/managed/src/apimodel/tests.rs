@@ -122,10 +122,10 @@ fn broken_rules_are_named_with_their_property() {
             "properties.masterProfile: there is no property vmsSize; did you mean vmSize?",
         ),
         (with("\"count\": 1", "\"count\": 2"), "properties.masterProfile.count: must be 1, 3 or 5"),
-        (with("\"count\": 1", "\"count\": \"one\""), "properties.masterProfile.count: \"one\" is no whole number"),
+        (with("\"count\": 1", "\"count\": \"one\""), "properties.masterProfile.count: \"one\" is not a whole number"),
         (with("pool1", "Pool_1"), "at most 12 lower-case letters and digits"),
         (with("demo-kelson", "4demo"), "begins with a letter"),
-        (with("\"count\": 1,", "\"count\": 1"), "this is no JSON: expected `,` or `}` at line 6 column 7"),
+        (with("\"count\": 1,", "\"count\": 1"), "this is not valid JSON: expected `,` or `}` at line 6 column 7"),
         (with("\"name\": \"pool1\"", "\"name\": \"pool1\", \"osType\": \"Windows\""), "windowsProfile is missing"),
         (
             config("\"networkPlugin\": \"flannel\""),

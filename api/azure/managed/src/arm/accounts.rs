@@ -153,7 +153,7 @@ async fn add_password(region: &Region, request: &Request, id: &str) -> ArmResult
     let seconds = |text: &str| {
         let time =
             OffsetDateTime::parse(text, &Rfc3339).ok().and_then(|time| u64::try_from(time.unix_timestamp()).ok());
-        time.ok_or_else(|| invalid(format!("{text:?} is no time such as 2026-12-24T18:00:00Z.")))
+        time.ok_or_else(|| invalid(format!("{text:?} is not a time such as 2026-12-24T18:00:00Z.")))
     };
     let body = body(request, &["passwordCredential"])?;
     let asked = body.password_credential();

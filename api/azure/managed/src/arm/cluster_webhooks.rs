@@ -111,7 +111,8 @@ pub async fn route(region: &Arc<Region>, request: &Request, uid: &str, path: &[&
 /// The review of a change of a Node. Nodes that are no VMs of the cluster, or of a test cluster, can change freely.
 fn admit_node(region: &Region, cluster: &Cluster, request: &AdmissionRequest) -> ArmResult<Value> {
     let decode = |field: &str, node: &Value| {
-        let invalid = |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is no Node: {error}."));
+        let invalid =
+            |error| ArmError::bad("InvalidRequestContent", format!("request.{field} is not a Node: {error}."));
         Node::deserialize(node).map_err(invalid)
     };
     let old = decode("oldObject", request.old_object())?;

@@ -76,7 +76,7 @@ fn complete_scopes(role: &mut Value, before: Option<&Value>, requested: &str) ->
     let mut added =
         listed.iter().filter_map(Value::as_str).filter(|scope| !earlier.is_some_and(|all| all.contains(scope)));
     if let Some(scope) = added.find(|scope| !is_scope(scope)) {
-        let message = format!("{scope:?} is no scope. Use the id of a subscription, a group or a resource.");
+        let message = format!("{scope:?} is not a scope. Use the id of a subscription, a group or a resource.");
         return Err(ArmError::parameter("assignableScopes", message));
     }
 

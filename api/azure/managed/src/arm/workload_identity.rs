@@ -69,7 +69,7 @@ pub async fn exchange(region: &Region, form: &[(String, String)]) -> TokenRespon
     let review = is_valid(region, credential, assertion);
     if tokio::time::timeout(REVIEW_TIMEOUT, review).await != Ok(Some(true)) {
         let message =
-            "AADSTS700027: The assertion is no valid token of a running cluster for the credential's audience.";
+            "AADSTS700027: The assertion is not a valid token of a running cluster for the credential's audience.";
         return refused("invalid_client", message);
     }
     let object = UserAssignedIdentityProperties::of_resource(&identity).principal_id().unwrap_or_default();

@@ -107,7 +107,7 @@ impl Cluster {
             return invalid(format!("it must be a list of at most {MAX_RANGES} ranges"));
         };
         let Some(range) = ranges.iter().find(|range| parse_range(range).is_none()) else { return Ok(()) };
-        invalid(format!("{range} is no IPv4 address or range such as 192.0.2.0/24"))
+        invalid(format!("{range} is not an IPv4 address or range such as 192.0.2.0/24"))
     }
 
     fn subdomain(&self) -> Option<&str> {

@@ -144,7 +144,7 @@ impl Cluster {
         if before.is_some() || (name.chars().count() <= MAX_NODE_GROUP && crate::resource::is_group_name(name)) {
             return Ok(());
         }
-        let message = format!("{name:?} is no name of a resource group with at most {MAX_NODE_GROUP} characters.");
+        let message = format!("{name:?} is not a resource group name with at most {MAX_NODE_GROUP} characters.");
         Err(ArmError::parameter("nodeResourceGroup", message))
     }
 

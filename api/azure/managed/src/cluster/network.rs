@@ -216,7 +216,7 @@ impl Cluster {
     /// Checks new ranges, and adds the address of the DNS server and their list forms.
     fn complete_ranges(&mut self) -> ArmResult<()> {
         let read = |name: &str, text: &str| {
-            subnet(text).ok_or_else(|| invalid(name, text, "it is no IPv4 range such as 10.0.0.0/16"))
+            subnet(text).ok_or_else(|| invalid(name, text, "it is not an IPv4 range such as 10.0.0.0/16"))
         };
         let services = read("serviceCidr", self.service_cidr())?;
         let pods = read("podCidr", self.pod_cidr())?;

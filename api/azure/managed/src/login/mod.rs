@@ -237,7 +237,7 @@ impl Login {
     pub(crate) fn authenticate(&self, authorization: Option<&str>, now: u64) -> Result<Caller, &'static str> {
         let token = authorization.ok_or("is missing")?;
         let token = token.split_once(' ').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
-        let claims = token::verify_access(&self.key, token.ok_or("is no bearer token")?.1.trim(), now)?;
+        let claims = token::verify_access(&self.key, token.ok_or("is not a bearer token")?.1.trim(), now)?;
         // The webhooks and logs of a cluster may see its tokens, so these open nothing else.
         if claims.aud() == CLUSTER_AUDIENCE {
             return Err("has a token for clusters");
@@ -357,7 +357,7 @@ mod tests {
         let refresh = answer["refresh_token"].as_str().unwrap();
         assert!(login.check(Some(&format!("Bearer {refresh}")), 1001).is_err(), "a refresh token opens nothing");
         let id = answer["id_token"].as_str().unwrap();
-        assert_eq!(login.check(Some(&format!("Bearer {id}")), 1001), Err("is no access token"));
+        assert_eq!(login.check(Some(&format!("Bearer {id}")), 1001), Err("is not an access token"));
         assert_eq!(
             login.token("adfs", &form(&[("grant_type", "refresh_token"), ("refresh_token", refresh)]), 9000).0,
             200

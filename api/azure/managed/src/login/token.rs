@@ -59,7 +59,7 @@ pub fn verify_access(key: &hmac::Key, token: &str, now: u64) -> Result<Claims, &
         return Err("is not from this region");
     }
     if !token.has_header(ACCESS_HEADER) {
-        return Err("is no access token");
+        return Err("is not an access token");
     }
 
     let claims: Claims = token.claims().ok_or("is malformed")?;

@@ -18,7 +18,7 @@ pub struct QueryRequest {
 pub fn query(source: &dyn Source, body: &[u8], now: Ticks, limits: Limits) -> (u16, Json) {
     let request: QueryRequest = match serde_json::from_slice(body) {
         Ok(request) => request,
-        Err(problem) => return (400, error("BadArgumentError", &format!("the body is no query: {problem}"))),
+        Err(problem) => return (400, error("BadArgumentError", &format!("the body is not a query: {problem}"))),
     };
     let range = match request.timespan.as_deref().filter(|text| !text.is_empty()) {
         None => TimeRange::ALL,

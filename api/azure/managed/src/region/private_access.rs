@@ -178,7 +178,7 @@ impl Region {
     }
 
     async fn put_by_id(&self, id: &str, body: Value) -> ArmResult<()> {
-        let id = ResourceId::parse(id).ok_or_else(|| ArmError::internal(format!("{id} is no id of a resource")))?;
+        let id = ResourceId::parse(id).ok_or_else(|| ArmError::internal(format!("{id} is not a resource ID")))?;
         self.put_resource(&id, |_| Ok(body)).await.map(drop)
     }
 }

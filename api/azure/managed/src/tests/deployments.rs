@@ -85,7 +85,7 @@ async fn mistakes_are_found_before_anything_is_created() {
     let cluster = json!({"type": "Microsoft.ContainerService/managedClusters", "name": "c", "properties": properties});
     for (resources, message) in [
         (json!([address("a", "b"), address("b", "a")]), "circular dependency"),
-        (json!([{"type": "providers/a", "name": "b", "scope": "/c"}]), "is no id of a resource"),
+        (json!([{"type": "providers/a", "name": "b", "scope": "/c"}]), "is not a resource ID"),
         (json!([address("a", "none")]), "is not defined in the template"),
         (json!([address("a", "a"), cluster]), "SkuNotAvailable"),
     ] {

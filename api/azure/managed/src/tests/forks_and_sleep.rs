@@ -191,7 +191,7 @@ async fn an_idle_cluster_sleeps_until_a_client_a_cron_job_or_an_operation_needs_
     until_asleep(true).await;
     api.host.0.lock().port_use = Some(PortUse::Connected);
     until_asleep(false).await;
-    assert_eq!(api.get(CLUSTER).await, created, "sleep is no change of the resource");
+    assert_eq!(api.get(CLUSTER).await, created, "sleep is not a change of the resource");
 
     api.host.0.lock().port_use = None;
     let sleep = format!("{CLUSTER}/sleep");

@@ -25,7 +25,7 @@ pub(super) fn violations(cluster: &Cluster) -> Vec<Violation> {
     let user = value_at(&cluster.properties, USER).as_str().unwrap_or_default();
     let is_reserved = RESERVED_USERS.split(' ').any(|reserved| reserved == user);
     if is_reserved || user.ends_with('.') || user.chars().count() > 20 {
-        let rule = "it has at most 20 characters, does not end with a dot, and is no common name such as admin";
+        let rule = "it has at most 20 characters, does not end with a dot, and is not a common name such as admin";
         found.push(Violation::of_cluster(USER, rule));
     }
     found
@@ -42,7 +42,7 @@ pub(crate) fn check_password(properties: &Value) -> ArmResult<()> {
     if password.is_empty() || (is_complex && !is_common && (8..=123).contains(&password.chars().count())) {
         return Ok(());
     }
-    let rule = "it has 8 to 123 characters, among them three of lower case, upper case, digits and symbols, and is no \
+    let rule = "it has 8 to 123 characters, among them three of lower case, upper case, digits and symbols, and is not a \
                 common password";
     Err(Violation::of_cluster(PASSWORD, rule).error)
 }

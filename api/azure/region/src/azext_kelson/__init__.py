@@ -100,7 +100,7 @@ def supply_arguments(cli: Any, command: str, args: Namespace, **_: Any) -> None:
 
 def region_of(cmd: Any) -> Any:
     if not is_region(cmd.cli_ctx):
-        raise CLIError("The active cloud is no Kelson region.")
+        raise CLIError("The active cloud is not a Kelson region.")
     return cmd.cli_ctx
 
 

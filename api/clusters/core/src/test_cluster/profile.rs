@@ -162,7 +162,7 @@ impl TryFrom<Map<String, Value>> for ComponentFlags {
         let mut checked = BTreeMap::new();
         for (name, value) in flags {
             if name.is_empty() || name.starts_with('-') || name.contains(['=', ',', ' ', '_']) {
-                return Err(format!("{name:?} is no name: write `the-name: value`, without leading dashes"));
+                return Err(format!("{name:?} is not a name: write `the-name: value`, without leading dashes"));
             }
             let values = value.as_array().map_or(std::slice::from_ref(&value), Vec::as_slice);
             let texts = values.iter().map(|value| match value {

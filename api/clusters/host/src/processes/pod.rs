@@ -65,7 +65,7 @@ impl PodSettings {
             vec![(local(KUBELET_PORT).to_string(), local(KUBELET_RELAY_PORT)), (region, local(REGION_RELAY_PORT))];
 
         let allowed = self.allowed_egress.iter().map(|range| {
-            cidr::parse(range).with_context(|| format!("allowedEgress: {range:?} is no range such as 192.0.2.0/24"))
+            cidr::parse(range).with_context(|| format!("allowedEgress: {range:?} is not a range such as 192.0.2.0/24"))
         });
         Ok(EgressPolicy::new(relays, allowed.collect::<Result<_>>()?))
     }

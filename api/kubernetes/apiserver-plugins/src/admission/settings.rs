@@ -44,7 +44,7 @@ impl PodSecurityConfig {
             .chain(runtime_classes.iter().filter(|name| !dns_subdomain(name).is_empty()))
             .next();
         match wrong {
-            Some(name) => Err(format!("exemptions: Invalid value: {name:?}: it is no name")),
+            Some(name) => Err(format!("exemptions: Invalid value: {name:?}: it is not a name")),
             None => Ok(config),
         }
     }

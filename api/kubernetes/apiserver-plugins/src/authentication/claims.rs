@@ -235,7 +235,7 @@ impl Source {
             Source::None => Ok(String::new()),
             Source::Claim { name, prefix } => match claims.get(name) {
                 Some(Value::String(text)) => Ok(format!("{prefix}{text}")),
-                Some(_) => Err(format!("parse {what} claims {name:?}: it is no string")),
+                Some(_) => Err(format!("parse {what} claims {name:?}: it is not a string")),
                 None => Err(format!("parse {what} claims {name:?}: claim not present")),
             },
             Source::Expression(expression) => match expression.evaluate(claims) {

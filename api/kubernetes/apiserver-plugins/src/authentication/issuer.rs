@@ -80,7 +80,7 @@ impl Issuer {
 
         let answer = self.provider.get(url, source.access_token()).await?;
         let token = std::str::from_utf8(&answer).ok().and_then(|text| Jwt::parse(text.trim()));
-        let token = token.ok_or_else(|| format!("the answer of {url} is no token"))?;
+        let token = token.ok_or_else(|| format!("the answer of {url} is not a token"))?;
         let provider = self.claim_issuer(token.issuer());
         // The old keys stay if the issuer does not answer.
         let _ = provider.renew_keys().await;

@@ -32,7 +32,8 @@ pub fn options(request: &ApiRequest<'_>) -> ApiResult<Value> {
         }
         Some(Subresource::PortForward) if query.has("ports") => {
             let port = |text: &str| {
-                let refusal = |_| StatusError::bad_request(format!("cannot convert to []int32: {text:?} is no port"));
+                let refusal =
+                    |_| StatusError::bad_request(format!("cannot convert to []int32: {text:?} is not a port"));
                 text.parse::<u16>().map_err(refusal)
             };
             let ports = query.all("ports").flat_map(|ports| ports.split(','));

@@ -17,8 +17,9 @@ fn annotated(attributes: &Attributes<'_>, name: &str, configured: &[Map<String, 
         .namespace_annotation(name)
         .or_else(|| (!configured.is_empty()).then(|| json!(configured).to_string()));
     let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Vec::new()) };
-    let malformed =
-        |why: &str| StatusError::plain(format!("annotation {name} of the namespace is no list of tolerations: {why}"));
+    let malformed = |why: &str| {
+        StatusError::plain(format!("annotation {name} of the namespace is not a list of tolerations: {why}"))
+    };
     let list: Value = serde_json::from_str(&text).map_err(|error| malformed(&error.to_string()))?;
     let mut pod = json!({"spec": {"tolerations": list}});
     strategy::normalize(attributes.resource(), &mut pod).map_err(|error| malformed(error.message()))?;

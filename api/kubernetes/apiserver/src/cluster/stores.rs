@@ -50,7 +50,7 @@ impl Stores {
         // The last one for a resource counts.
         for other in config.store_overrides.iter().rev() {
             let found = builtin.iter().find(|served| served.resource.is(&other.group, &other.resource));
-            let unknown = || format!("--etcd-servers-overrides: {} is no built-in resource", other.name());
+            let unknown = || format!("--etcd-servers-overrides: {} is not a built-in resource", other.name());
             let resource = &found.ok_or_else(unknown).map_err(Error::Configuration)?.storage.resource;
             stores.overrides.push((resource.storage.clone(), backend(&other.store)));
             let group = resource.group.clone();

@@ -53,7 +53,7 @@ pub(super) async fn updated(request: &ApiRequest<'_>, result: &WriteResult) -> A
 
 fn with_version(request: &ApiRequest<'_>, status: StatusCode, text: &Bytes, revision: i64) -> Answer {
     let spliced = json_scan::splice(b"", text, revision, b"")
-        .ok_or_else(|| StatusError::internal("the stored value is no JSON object"))?;
+        .ok_or_else(|| StatusError::internal("the stored value is not a JSON object"))?;
     whole(request, status, spliced.text.into())
 }
 

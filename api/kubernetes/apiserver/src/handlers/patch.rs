@@ -66,7 +66,7 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> Answer {
         let shown = || patched(document()?).map(|value| with_entries(&value, current.entries.as_deref()));
         let mut value = patched(first.take().map_or_else(document, Ok)?)?;
         if !value.is_object() {
-            return Err(invalid_patch(kind, &document()?, &value, "the patched object is no object"));
+            return Err(invalid_patch(kind, &document()?, &value, "the patched object is not an object"));
         }
         field_manager::mark_reset(resource, &mut value);
         let decoded = normalize_written(request, &mut value, &live);

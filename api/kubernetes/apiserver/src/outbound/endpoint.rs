@@ -42,7 +42,7 @@ impl HttpClient for Outbound {
         request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, CallFailure> {
-        let malformed = || CallFailure::new(format!("{:?} is no URL with https:// or http://", endpoint.url));
+        let malformed = || CallFailure::new(format!("{:?} is not a URL with https:// or http://", endpoint.url));
         let uri: Uri = endpoint.url.parse().map_err(|_| malformed())?;
         let server = server(endpoint, &uri, network).ok_or_else(malformed)?;
         let method = request.method().clone();

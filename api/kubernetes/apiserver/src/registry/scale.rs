@@ -54,7 +54,7 @@ pub(crate) fn of(paths: &Scale, object: &Value, revision: i64) -> Value {
 /// # Errors
 /// 400 if the object cannot have a value there.
 pub(crate) fn set_replicas(object: &mut Value, pointer: &str, replicas: Value) -> ApiResult<()> {
-    let why = "the specReplicasPath of the definition is too long, or leads through a value that is no object";
+    let why = "the specReplicasPath of the definition is too long, or leads through a value that is not an object";
     *place(object, pointer).ok_or_else(|| StatusError::bad_request(why))? = replicas;
     Ok(())
 }

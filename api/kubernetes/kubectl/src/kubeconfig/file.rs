@@ -24,7 +24,7 @@ pub fn read(file: &Path) -> Result<Config> {
         Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
         read => read.with_context(|| format!("cannot read {} (change it with --kubeconfig)", file.display()))?,
     };
-    let named = || format!("{} is no kubeconfig: mend it, or name another file with --kubeconfig", file.display());
+    let named = || format!("{} is not a kubeconfig: mend it, or name another file with --kubeconfig", file.display());
     parse(&content).with_context(named)
 }
 

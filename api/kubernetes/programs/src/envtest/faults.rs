@@ -49,7 +49,7 @@ fn open_log(path: &Path, is_default: bool) -> Result<File> {
 
     let found = file.metadata()?;
     let is_own = found.is_file() && found.nlink() == 1 && found.uid() == rustix::process::geteuid().as_raw();
-    ensure!(is_own || !is_default, "it is no plain file of this user");
+    ensure!(is_own || !is_default, "it is not a plain file of this user");
     if is_default && found.len() > MAX_LOG / 2 {
         file.set_len(0)?;
     }

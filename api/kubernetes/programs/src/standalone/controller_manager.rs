@@ -185,7 +185,7 @@ fn authorities(values: &FlagValues) -> Result<(Option<SigningAuthority>, BTreeMa
 /// Returns the prefix lengths of a node's ranges for IPv4 and IPv6.
 fn mask_sizes(values: &FlagValues, is_dual_stack: bool) -> Result<(u8, u8)> {
     let read = |flag: &str| -> Result<Option<u8>> {
-        let bits = u8::try_from(values.number(flag)).with_context(|| format!("--{flag} is no prefix length"))?;
+        let bits = u8::try_from(values.number(flag)).with_context(|| format!("--{flag} is not a prefix length"))?;
         Ok(Some(bits).filter(|bits| *bits != 0))
     };
     let any = read("node-cidr-mask-size")?;

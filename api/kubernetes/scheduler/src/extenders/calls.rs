@@ -330,7 +330,7 @@ fn chosen_candidates(
     for (node, Victims { pods, violations }) in result.victims.unwrap_or_default() {
         let candidate = offered.iter().find(|candidate| *candidate.node == node);
         let candidate = candidate
-            .ok_or_else(|| format!("extender: {url} claims to preempt on node {node}, which is no candidate"))?;
+            .ok_or_else(|| format!("extender: {url} claims to preempt on node {node}, which is not a candidate"))?;
         let mut uids: FxHashSet<&str> = pods.iter().flatten().map(|pod| pod.uid.as_str()).collect();
         let victims: Vec<_> = candidate.residents.iter().filter(|pod| uids.remove(&*pod.meta().uid)).cloned().collect();
         if let Some(uid) = uids.iter().min() {

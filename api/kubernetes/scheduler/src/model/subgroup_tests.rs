@@ -161,7 +161,7 @@ fn an_invalid_pod_group_keeps_its_pods_waiting_with_the_reason() {
         (json!({"subGroups": [{"name": "a"}]}), "set minMember"),
         (json!({"subGroups": [leaf], "minSubGroup": 2}), "minSubGroup is 2"),
         (json!({"subGroups": [leaf], "minSubGroup": 1, "minMember": 1}), "exclude each other"),
-        (json!({"subGroups": [leaf], "preemptionDelay": "5"}), "spec.preemptionDelay is no duration"),
+        (json!({"subGroups": [leaf], "preemptionDelay": "5"}), "spec.preemptionDelay is not a duration"),
         (json!({"subGroups": constrained(json!({"topology": "hall"}))}), "waiting for the Topology"),
         (json!({"subGroups": constrained(json!({"topology": "room", "requiredTopologyLevel": "row"}))}), "not a level"),
         (json!({"minMember": 1}), "has no subgroup \"a\""),

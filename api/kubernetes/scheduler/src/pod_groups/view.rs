@@ -107,7 +107,7 @@ impl GroupTimes {
         let time = |text: &str| Some(millis(timestamp::parse(text)?.duration_since(UNIX_EPOCH).ok()?));
         let period = |field: &str, text: &Option<String>| {
             let parsed = text.as_deref().map(GoDuration::parse).transpose();
-            parsed.map_err(|_| format!("spec.{field} is no duration: give it a unit, as in 90s or 5m"))
+            parsed.map_err(|_| format!("spec.{field} is not a duration: give it a unit, as in 90s or 5m"))
         };
         let grace_period = period("stalenessGracePeriod", &spec.staleness_grace_period)?;
         let preemption_delay = period("preemptionDelay", &spec.preemption_delay)?;

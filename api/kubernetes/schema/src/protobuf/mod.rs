@@ -49,7 +49,7 @@ pub enum DecodeError {
     #[error("proto: wrong wireType = {wire} for field {field}")]
     WireType { wire: u8, field: &'static str },
     /// Not returned: such bytes are replaced.
-    #[error("proto: a string is no UTF-8 (field {0})")]
+    #[error("proto: a string is not valid UTF-8 (field {0})")]
     NotUtf8(&'static str),
     #[error("proto: the message is nested too deeply")]
     TooDeep,

@@ -63,7 +63,7 @@ fn file(path: &Path) -> Result<Content, String> {
     let read = || -> io::Result<Vec<u8>> {
         // Opening a pipe could wait for ever.
         if !path.metadata()?.is_file() {
-            return Err(io::Error::other("it is no regular file"));
+            return Err(io::Error::other("it is not a regular file"));
         }
         let mut file = File::open(path)?;
         // One more byte shows that the log was cut.

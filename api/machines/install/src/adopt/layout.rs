@@ -190,7 +190,7 @@ pub fn member_of(etcd: &StaticPod) -> Result<Member> {
 pub fn host_and_port(url: &str) -> Result<(&str, u16)> {
     let parts = url.split_once("://").and_then(|(_, address)| address.trim_end_matches('/').rsplit_once(':'));
     let parsed = parts.and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
-    parsed.with_context(|| format!("{url} is no URL with a host and a port"))
+    parsed.with_context(|| format!("{url} is not a URL with a host and a port"))
 }
 
 pub fn with_port(url: &str, port: u16) -> Result<String> {

@@ -119,10 +119,10 @@ pub fn targets(
 ) -> Result<Vec<Target>> {
     let is_server = |name: &String| status.servers.iter().any(|server| server.name == *name);
     for name in &options.skip {
-        ensure!(nodes.contains_key(name) && !is_server(name), "--skip: {name} is no worker of this cluster");
+        ensure!(nodes.contains_key(name) && !is_server(name), "--skip: {name} is not a worker of this cluster");
     }
     for (name, _) in &options.host {
-        ensure!(nodes.contains_key(name) || is_server(name), "--host: {name} is no machine of this cluster");
+        ensure!(nodes.contains_key(name) || is_server(name), "--host: {name} is not a machine of this cluster");
     }
 
     let host = |url: &str| Some(url.parse::<http::Uri>().ok()?.host()?.trim_matches(['[', ']']).to_owned());

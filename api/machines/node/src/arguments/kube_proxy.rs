@@ -81,7 +81,7 @@ pub(super) fn effect(Argument { name, value }: &Argument) -> Result<Effect> {
 
     let row = FIELDS.iter().find(|(flag, ..)| flag == name);
     let (_, kind, paths) =
-        row.with_context(|| format!("{name} is no setting of kube-proxy: see `kube-proxy --help`"))?;
+        row.with_context(|| format!("{name} is not a setting of kube-proxy: see `kube-proxy --help`"))?;
     let parsed = kind.parse(value).with_context(|| format!("{name} takes {}", kind.description()))?;
     Ok(Effect::Fields(paths, parsed))
 }

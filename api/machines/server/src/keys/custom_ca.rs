@@ -158,7 +158,7 @@ fn check(certificate: &X509Certificate<'_>, now: SystemTime) -> Result<()> {
     let name = certificate.subject();
     ensure!(
         certificate.is_ca() || certificate.version() == X509Version::V1,
-        "\"{name}\" is no CA: sign it with the extension basicConstraints=critical,CA:TRUE"
+        "\"{name}\" is not a CA: sign it with the extension basicConstraints=critical,CA:TRUE"
     );
     // A server that joins later, or gets another address, would lock its clients out.
     ensure!(

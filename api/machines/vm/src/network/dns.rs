@@ -100,7 +100,7 @@ struct NameServer {
 
 impl NameServer {
     async fn respond(&self, query: &[u8], transport: Transport) -> Result<Vec<u8>> {
-        let question = Question::parse(query).context("a message to the name server is no query")?;
+        let question = Question::parse(query).context("a message to the name server is not a query")?;
         if let Some(address) = self.resolve(&question.name).await {
             return Ok(question.response(query, NO_ERROR, (question.kind == TYPE_A).then_some(address)));
         }

@@ -40,7 +40,7 @@ impl NetworkNamespace {
         let file = File::open(path).with_context(|| format!("cannot open {}", path.display()))?;
         let own = std::fs::metadata("/proc/self/ns/net")?;
         let found = file.metadata()?;
-        ensure!(found.dev() == own.dev() && found.ino() != own.ino(), "{} is no other namespace", path.display());
+        ensure!(found.dev() == own.dev() && found.ino() != own.ino(), "{} is not a separate namespace", path.display());
         Ok(NetworkNamespace(Some(file)))
     }
 

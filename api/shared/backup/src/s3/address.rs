@@ -62,7 +62,7 @@ fn bucket_url(endpoint: Option<String>, bucket: &str, region: &str) -> Result<St
         None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
     };
     let url = http_url(&text).filter(|url| url.query().is_none() && url.fragment().is_none());
-    let url = url.ok_or_else(|| malformed("the endpoint is no http:// or https:// URL without a user"))?;
+    let url = url.ok_or_else(|| malformed("the endpoint is not an http:// or https:// URL without a user"))?;
     Ok(url.as_str().trim_end_matches('/').into())
 }
 

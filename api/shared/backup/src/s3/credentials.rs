@@ -154,6 +154,6 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn url_variable(name: &str) -> Result<Option<Url>, String> {
-    let malformed = || format!("{name} is no http:// or https:// URL without a user");
+    let malformed = || format!("{name} is not an http:// or https:// URL without a user");
     variable(name).map(|text| http_url(&text).ok_or_else(malformed)).transpose()
 }

@@ -85,7 +85,7 @@ pub fn parts(db: &Db) -> Result<Parts, Error> {
     })?;
     each::<Error>(db, bucket::MEMBERS, |key, value| {
         let id = str::from_utf8(key).ok().and_then(|id| u64::from_str_radix(id, 16).ok());
-        found.members.push((id.ok_or("its key is no member id")?, text(value)?));
+        found.members.push((id.ok_or("its key is not a member id")?, text(value)?));
         Ok(())
     })?;
     each::<Error>(db, bucket::META, |key, value| {

@@ -95,7 +95,7 @@ mod tests {
             assert!(passwords.verify(password.into(), hash.clone()).await.unwrap());
             assert!(!passwords.verify(format!("y{password}"), hash).await.unwrap());
         }
-        assert!(!passwords.verify(String::new(), Bytes::new()).await.unwrap(), "what is no hash");
+        assert!(!passwords.verify(String::new(), Bytes::new()).await.unwrap(), "what is not a hash");
         let refused = passwords.hash("x".repeat(73)).await.unwrap_err();
         assert_eq!(refused.message(), "bcrypt: password length exceeds 72 bytes");
     }

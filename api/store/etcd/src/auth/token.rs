@@ -36,7 +36,7 @@ impl TokenKind {
         let mut options = BTreeMap::new();
         for part in parts {
             let pair = part.split_once('=').filter(|(_, value)| !value.contains('='));
-            let (name, value) = pair.ok_or_else(|| wrong(format!("{part:?} is no option")))?;
+            let (name, value) = pair.ok_or_else(|| wrong(format!("{part:?} is not an option")))?;
             if options.insert(name, value).is_some() {
                 return Err(wrong(format!("{name} is given twice")));
             }
@@ -46,7 +46,7 @@ impl TokenKind {
             "" => Ok(TokenKind::None),
             "jwt" => {
                 let ttl = match options.remove("ttl").filter(|ttl| !ttl.is_empty()) {
-                    Some(ttl) => duration(ttl).ok_or_else(|| wrong(format!("ttl {ttl:?} is no duration")))?,
+                    Some(ttl) => duration(ttl).ok_or_else(|| wrong(format!("ttl {ttl:?} is not a duration")))?,
                     None => TTL,
                 };
                 let read = |file: Option<&str>| match file.filter(|file| !file.is_empty()) {
@@ -64,7 +64,7 @@ impl TokenKind {
                 let jwt = Jwt::new(method, public.as_deref(), private.as_deref(), ttl).map_err(wrong)?;
                 Ok(TokenKind::Jwt(Arc::new(jwt)))
             }
-            other => Err(wrong(format!("{other:?} is no kind of token"))),
+            other => Err(wrong(format!("{other:?} is not a token type"))),
         }
     }
 }
@@ -100,10 +100,10 @@ mod tests {
         assert!(matches!(TokenKind::parse("simple,a=b"), Ok(TokenKind::Simple)));
         assert!(matches!(TokenKind::parse(""), Ok(TokenKind::None)));
         for (text, why) in [
-            ("other", "\"other\" is no kind of token"),
-            ("simple,x", "\"x\" is no option"),
+            ("other", "\"other\" is not a token type"),
+            ("simple,x", "\"x\" is not an option"),
             ("jwt,a=1,a=2", "a is given twice"),
-            ("jwt,ttl=5", "ttl \"5\" is no duration"),
+            ("jwt,ttl=5", "ttl \"5\" is not a duration"),
             ("jwt,pub-key=/nowhere/key.pem", "cannot read /nowhere/key.pem: "),
             ("jwt,sign-method=none", "sign-method \"none\" is not one of "),
             ("jwt,sign-method=HS256", "missing key data"),

@@ -107,7 +107,8 @@ impl PeerDial {
         let address = address.split('/').next().unwrap_or_default();
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(host).map_err(|_| io::Error::other("the host is no name and no address"))?;
+        let name =
+            ServerName::try_from(host).map_err(|_| io::Error::other("the host is neither a name nor an address"))?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     }
 

@@ -246,7 +246,7 @@ pub mod tests {
         std::thread::spawn(move || {
             let mut question = [0; 512];
             while let Ok((length, from)) = udp.recv_from(&mut question) {
-                udp.send_to(b"\0\0 is no answer", from).unwrap();
+                udp.send_to(b"\0\0 is not an answer", from).unwrap();
                 udp.send_to(&answer(&question[..length], false), from).unwrap();
             }
         });

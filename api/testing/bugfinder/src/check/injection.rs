@@ -175,7 +175,7 @@ impl FromStr for Injection {
         let is_read = write.as_ref().is_some_and(|point| point.pattern.is_read());
         match kind {
             FaultKind::FailedRead => ensure!(is_read, "expected `{name} [step=N] {READ}`"),
-            _ if is_read => bail!("{name} is no fault of a read; use failed-read"),
+            _ if is_read => bail!("{name} is not a read fault; use failed-read"),
             FaultKind::MissedStep => ensure!(step.is_some() && write.is_none(), "expected `{name} step=N`"),
             FaultKind::StaleSpec => ensure!(step.is_some(), "expected `{name} step=N [{WRITE}]`"),
             FaultKind::StaleRestart => ensure!(step.is_some() && write.is_some(), "expected `{name} step=N {WRITE}`"),

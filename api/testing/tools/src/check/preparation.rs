@@ -154,7 +154,7 @@ fn folder_of_new_file(file: &Path) -> Result<PathBuf> {
 }
 
 fn folder_of(file: &Path) -> Result<PathBuf> {
-    Ok(std::path::absolute(file)?.parent().context("it is no file")?.canonicalize()?)
+    Ok(std::path::absolute(file)?.parent().context("it is not a file")?.canonicalize()?)
 }
 
 fn read_text(file: &Path) -> Result<String> {

@@ -82,7 +82,7 @@ fn attach_container(container: &Value) -> Result<RootStep> {
 
 fn add_interface(node: &NetworkMember, network: &Value) -> Result<RootStep> {
     let name = text(network, "/Name");
-    ensure!(text(network, "/Driver") == "bridge", "{name} is no bridge: create a network with `--driver bridge`");
+    ensure!(text(network, "/Driver") == "bridge", "{name} is not a bridge: create a network with `--driver bridge`");
     let bridge = match text(network, "/Options/com.docker.network.bridge.name") {
         "" => format!("br-{:.SHORT_ID$}", text(network, "/Id")),
         chosen => chosen.into(),

@@ -11,7 +11,7 @@ pub fn link(at: &Path, target: &Path) -> Result<()> {
     match fs::read_link(at) {
         Ok(found) if found == target => return Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => {
-            bail!("{} is in the way: it is no link", at.display())
+            bail!("{} is in the way: it is not a link", at.display())
         }
         _ => {}
     }
@@ -54,7 +54,7 @@ mod tests {
         fs::remove_file(assets.join("etcd")).unwrap();
         fs::write(assets.join("etcd"), "mine").unwrap();
         assert!(
-            link_assets(&assets, Some(&kubectl)).unwrap_err().to_string().ends_with("is in the way: it is no link")
+            link_assets(&assets, Some(&kubectl)).unwrap_err().to_string().ends_with("is in the way: it is not a link")
         );
     }
 }

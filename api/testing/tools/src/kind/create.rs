@@ -191,7 +191,7 @@ fn read(path: &str) -> Result<Vec<u8>> {
     };
     let mut content = Vec::new();
     source.take(MAX_FILE + 1).read_to_end(&mut content).with_context(unreadable)?;
-    ensure!(content.len() as u64 <= MAX_FILE, "{path} is no configuration file: it has more than {MAX_FILE} bytes");
+    ensure!(content.len() as u64 <= MAX_FILE, "{path} is not a configuration file: it has more than {MAX_FILE} bytes");
     Ok(content)
 }
 

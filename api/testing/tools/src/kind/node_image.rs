@@ -53,7 +53,7 @@ pub fn published_equivalent(image: &str) -> Option<String> {
 /// The file with the version of an image.
 fn record_of(image: &str) -> Result<PathBuf> {
     let is_plain = image.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-/:".contains(&byte));
-    ensure!(is_plain && image.len() <= MAX_NAME, "{image:?} is no name of an image: write it as NAME:TAG");
+    ensure!(is_plain && image.len() <= MAX_NAME, "{image:?} is not an image name: write it as NAME:TAG");
 
     let has_tag = image.rsplit('/').next().is_some_and(|last| last.contains(':'));
     let name = format!("{}{}", image.replace('/', "%"), if has_tag { "" } else { ":latest" });

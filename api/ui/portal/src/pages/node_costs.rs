@@ -86,12 +86,12 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     let body = html! {
         h1 { "Node costs" }
         (cards(&[
-            ("A month", usd(total), html! { "For " (count(all - unpriced, "node")) }),
+            ("Monthly cost", usd(total), html! { "For " (count(all - unpriced, "node")) }),
             ("Unused", usd(wasted), html! { (share) "% is capacity that no pod requests" }),
         ]))
         @if unpriced > 0 { p.notice.wrn { "! " (counted(unpriced, "node has", "nodes have")) " a VM size without a price. The sums leave that out." } }
         @if costs.is_empty() { p.empty { "No node has a price." } } @else {
-            (bars::draw("A month, by pool", ["Requested", "Unused"], &pools))
+            (bars::draw("Monthly cost by pool", ["Requested", "Unused"], &pools))
             h2 { "Nodes with most unused capacity" }
             div.scroll tabindex="0" role="region" aria-label="Node costs" {
                 table.grid {

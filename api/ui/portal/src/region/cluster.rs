@@ -77,8 +77,8 @@ fn pools(request: &RegionRequest, cluster: &Cluster) -> Markup {
         ("Nodes", "n"),
         ("Min–max", "n"),
         ("VM size", ""),
-        ("A month", "n"),
-        ("Change", ""),
+        ("Monthly cost", "n"),
+        ("Actions", ""),
     ];
     grid("Pools", &columns, &rows)
 }

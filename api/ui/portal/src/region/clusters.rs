@@ -103,7 +103,7 @@ pub async fn pools_page(request: &RegionRequest) -> Result<Reply, Failure> {
         ("Nodes", "n"),
         ("Min–max", "n"),
         ("VM size", ""),
-        ("A month", "n"),
+        ("Monthly cost", "n"),
     ];
     let body = html! {
         h1 { "Pools" }
@@ -142,7 +142,8 @@ pub async fn activity_page(request: &RegionRequest) -> Result<Reply, Failure> {
             td.why { (operation.error().message().unwrap_or_default()) }
         }
     } };
-    let columns = [("Change", ""), ("Cluster", ""), ("Result", ""), ("Started", "n"), ("Took", "n"), ("Why", "")];
+    let columns =
+        [("Operation", ""), ("Cluster", ""), ("Result", ""), ("Started", "n"), ("Duration", "n"), ("Reason", "")];
     let body = html! {
         h1 { "Activity" }
         p.sub { "Changes of clusters and pools in the last 24 hours, the newest first." }

@@ -19,7 +19,7 @@ pub fn frame(request: &RegionRequest) -> Frame<'_> {
             ],
         },
         Section {
-            title: "Money and limits",
+            title: "Billing and quotas",
             links: vec![link("Costs", "o", "/costs"), link("VM sizes", "s", "/sizes"), link("Quotas", "q", "/quotas")],
         },
         Section { title: "Analysis", links: vec![link("Log queries", "l", "/logs")] },

@@ -61,7 +61,7 @@ pub fn page(request: &RegionRequest) -> Result<Reply, Failure> {
         ("GPUs", "n"),
         ("Processor", ""),
         ("An hour", "n"),
-        ("A month", "n"),
+        ("Monthly cost", "n"),
         ("A CPU and month", "n"),
         ("Spot, an hour", "n"),
         ("Reserved 1 year", "n"),

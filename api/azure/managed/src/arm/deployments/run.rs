@@ -252,7 +252,7 @@ impl<'a> Run<'a> {
         // The `scope` of a resource may be any text.
         let is_whole = id.subscription.is_some() && id.types.len() == id.names.len();
         if !is_whole || deployment::is_part(id) != instance.is_nested() {
-            return Err(Fault::Invalid(format!("'{}' is no id of a resource", id.text)).into());
+            return Err(Fault::Invalid(format!("'{}' is not a resource ID", id.text)).into());
         }
         dispatch::guard(self.region, &Request::on_behalf(self.caller, Method::PUT, &id.text, &Value::Null))?;
 

@@ -47,7 +47,7 @@ pub fn restore_point(backup: Option<String>, time: Option<String>) -> ArmResult<
         (Some(name), None) => Ok(Some(RestorePoint::Backup(name.to_lowercase()))),
         (None, Some(text)) => match timestamp::parse(&text) {
             Some(time) => Ok(Some(RestorePoint::Time(micros(time)))),
-            None => Err(ArmError::parameter("time", format!("{text:?} is no time such as 2026-12-01T08:30:00Z."))),
+            None => Err(ArmError::parameter("time", format!("{text:?} is not a time such as 2026-12-01T08:30:00Z."))),
         },
         (None, None) => Ok(None),
     }

@@ -73,7 +73,7 @@ impl MatchConditions {
             match outcome {
                 Ok(cel::Value::Bool(false)) => return Ok(false),
                 Ok(cel::Value::Bool(true)) => {}
-                Ok(_) => errors.push(format!("match condition {name:?} is no boolean")),
+                Ok(_) => errors.push(format!("match condition {name:?} is not a boolean")),
                 Err(error) => {
                     let source = condition.as_ref().map_or("", |condition| condition.source.as_str());
                     errors.push(format!("expression '{source}' resulted in error: {error}"));

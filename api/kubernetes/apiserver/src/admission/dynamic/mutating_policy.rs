@@ -114,7 +114,7 @@ fn mutate(
             let value = value.map_err(|error| {
                 format!("expression '{}' resulted in error: {error}", source.as_str().unwrap_or_default())
             })?;
-            let json = value.to_json().ok_or("the result of the expression is no object")?;
+            let json = value.to_json().ok_or("the result of the expression is not an object")?;
             if !is_patch {
                 value.check_structure_names("Object").map_err(|error| format!("type mismatch: {error}"))?;
             }

@@ -196,7 +196,7 @@ fn validate<'v>(
         };
         let outcome = policy.expression(source).and_then(|expression| {
             let value = evaluate(expression, facts, variables, budget).map_err(|error| error.to_string())?;
-            value.to_json().ok_or_else(|| "the result is no boolean".to_string())
+            value.to_json().ok_or_else(|| "the result is not a boolean".to_string())
         });
         match outcome {
             Ok(Value::Bool(true)) => {}

@@ -198,7 +198,7 @@ fn documents(content: &str) -> Result<Vec<Value>, String> {
             continue;
         };
         for item in value["items"].as_array().ok_or("a list needs items")? {
-            let mut item = item.as_object().ok_or("an item of a list is no object")?.clone();
+            let mut item = item.as_object().ok_or("an item of a list is not an object")?.clone();
             item.entry("kind").or_insert(kind.into());
             item.entry("apiVersion").or_insert(text(&value, "apiVersion").into());
             objects.push(item.into());

@@ -132,7 +132,7 @@ impl<'a> Search<'a> {
             None if is_root && !parent.is_version_3 => {}
             _ => {
                 return Err(reason(format!(
-                    "\"{name}\" is no authority: its certificate lacks the basic constraint CA:TRUE"
+                    "\"{name}\" is not a CA: its certificate lacks the basic constraint CA:TRUE"
                 )));
             }
         }

@@ -53,7 +53,7 @@ impl ParsedConstraints {
         }
         for name in &names.dns {
             if !is_domain(name, false) {
-                return Err(format!("{name:?} is no name of a host"));
+                return Err(format!("{name:?} is not a host name"));
             }
             let fits = permitted.dns.is_empty() || permitted.dns.iter().any(|domain| is_below(domain, name));
             refuse(name, fits, excluded.dns.iter().any(|domain| is_below(domain, name) || covers(name, domain)))?;
@@ -64,7 +64,7 @@ impl ParsedConstraints {
             refuse(uri, fits, excluded.uris.iter().any(|domain| is_below(domain, host)))?;
         }
         for email in &names.emails {
-            let (local, domain) = mailbox(email).ok_or_else(|| format!("{email:?} is no address for mail"))?;
+            let (local, domain) = mailbox(email).ok_or_else(|| format!("{email:?} is not an email address"))?;
             let is_in = |limit: &String| match mailbox(limit) {
                 Some((name, host)) => name == local && domain.eq_ignore_ascii_case(host),
                 None => is_below(limit, domain),

@@ -73,7 +73,7 @@ fn chains_are_judged_as_by_go() {
 fn refusals_name_the_field_and_the_remedy() {
     let (now, cases) = cases();
     for (name, part) in [
-        ("signed by one without basic constraints", "\"CN=bare\" is no authority: its certificate lacks"),
+        ("signed by one without basic constraints", "\"CN=bare\" is not a CA: its certificate lacks"),
         ("an authority that may not sign certificates", "lacks keyCertSign"),
         ("for servers, shown by a client", "its extended key usage lacks clientAuth"),
         ("pathlen 0 and another authority", "see its pathlen"),

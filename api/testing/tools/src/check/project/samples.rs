@@ -80,7 +80,7 @@ fn read_all(root: &Path) -> Result<(Vec<manifest::Manifest>, Vec<String>)> {
         match manifest::read(&file) {
             Ok(objects) => manifests.extend(objects),
             Err(error) => {
-                unreadable.push(format!("{}, which is no manifest: {}", relative(&file, root), error.root_cause()));
+                unreadable.push(format!("{}, which is not a manifest: {}", relative(&file, root), error.root_cause()));
             }
         }
     }

@@ -65,7 +65,7 @@ fn patched(config: &KindConfig) -> Result<Value> {
 
 /// The URL at which Kelson's nodes reach an endpoint. For them `localhost` is the machine.
 fn reachable(registry: &str, endpoint: &str) -> Result<String, &'static str> {
-    let url: http::Uri = endpoint.parse().map_err(|_| "the endpoint is no URL")?;
+    let url: http::Uri = endpoint.parse().map_err(|_| "the endpoint is not a URL")?;
     let host = url.host().ok_or("the endpoint has no host")?;
     let is_local = |host: &str| matches!(host, "localhost" | "127.0.0.1");
     let scheme = url.scheme_str().unwrap_or(if is_local(host) { "http" } else { "https" });

@@ -144,7 +144,7 @@ impl ControlPlane<'_> {
         let list: String = self.document.take(&format!("/networking/{field}"))?;
         let mut found = None;
         for text in list.split_terminator(',') {
-            let range = cidr::parse(text).with_context(|| format!("invalid {field}: {text:?} is no CIDR"))?;
+            let range = cidr::parse(text).with_context(|| format!("invalid {field}: {text:?} is not a valid CIDR"))?;
             if range.addr().is_ipv6() {
                 if found.is_none() {
                     self.refusals.add(IP_FAMILY, IPV4_FIRST);

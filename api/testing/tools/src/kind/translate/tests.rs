@@ -210,7 +210,7 @@ fn a_mistake_is_named() {
         ("nodes: [role: worker]", "must have at least one control-plane node"),
         ("nodes: [role: master]", "node 0: \"master\" is not a valid node role"),
         ("networking: {apiServerPort: 65536}", "invalid port number: 65536"),
-        ("networking: {podSubnet: 10.0.0.0}", "is no CIDR"),
+        ("networking: {podSubnet: 10.0.0.0}", "is not a valid CIDR"),
         ("kubeadmConfigPatches: [kind: InitConfiguration]", "a patch begins with `- |`"),
         ("containerdConfigPatches: [\"a = 1\\na = 2\"]", "line 2: duplicate key: `a`"),
         ("containerdConfigPatches: [a = inf]", "replace inf and nan"),

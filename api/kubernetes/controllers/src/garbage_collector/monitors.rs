@@ -37,7 +37,9 @@ struct Monitor {
 
 /// The served resources and their informers, whose handlers own the garbage collector.
 #[derive(Default)]
-pub(super) struct WatchedResources(Mutex<Vec<(&'static Gvr, Weak<Informer<PartialObject>>)>>);
+pub(super) struct WatchedResources(Mutex<Vec<WatchedResource>>);
+
+type WatchedResource = (&'static Gvr, Weak<Informer<PartialObject>>);
 
 impl WatchedResources {
     /// Returns the resources that have never been listed, and can have dependents of an object of `owner`.

@@ -142,7 +142,8 @@ impl Rewriter {
 
     fn response(&mut self, head: Head, payload: &[u8], urls: ClientUrls, out: &mut Vec<u8>) -> io::Result<()> {
         let has_trailers = head.kind == kind::HEADERS && head.flags == flag::END_STREAM | flag::END_HEADERS;
-        if (has_trailers || head.kind == kind::RST_STREAM) && self.refused.remove(&head.stream) && has_trailers {
+        let was_refused = (has_trailers || head.kind == kind::RST_STREAM) && self.refused.remove(&head.stream);
+        if was_refused && has_trailers {
             let mut trailers = payload.to_vec();
             literal(Indexing::None, b"grpc-status", FAILED_PRECONDITION.to_string().as_bytes(), &mut trailers);
             literal(Indexing::None, b"grpc-message", REFUSAL.as_bytes(), &mut trailers);

@@ -17,7 +17,7 @@ setup:
 steps:
 - apply: config/samples
 ";
-const CORRECT: &str = "kelson check --operator 'python3 manager.py none'";
+const CORRECT: &str = "kelson check --operator 'python3 everyday_manager.py none'";
 
 fn developer() -> Option<User> {
     let kubectl = peer("KELSON_TEST_KUBECTL", "the tests of kelson check")?;
@@ -33,7 +33,7 @@ fn assert_found(bug: &str, rest: &str, signature: &str) {
     let Some(user) = developer() else { return };
     fs::write(user.path("scenario.yaml"), format!("{SCENARIO}{rest}")).unwrap();
     let flags = format!("--scenario scenario.yaml --runs 1 --fail-fast --long-wait 2s {QUICK}");
-    let (output, _) = run(&user, &format!("kelson check --operator 'python3 manager.py {bug}' {flags}"), 1);
+    let (output, _) = run(&user, &format!("kelson check --operator 'python3 everyday_manager.py {bug}' {flags}"), 1);
     let report: Value = serde_json::from_str(&output).unwrap();
     assert_eq!(report["failures"][0]["findings"][0]["signature"], signature, "{report}");
     assert_eq!(report["runs"], Value::Array(Vec::new()), "{report}");
@@ -115,7 +115,7 @@ kubectl --kubeconfig {} create configmap by-path",
         own.display()
     );
 
-    let operator = "sh -c 'test -z $AWS_SECRET_ACCESS_KEY && exec python3 manager.py none'";
+    let operator = "sh -c 'test -z $AWS_SECRET_ACCESS_KEY && exec python3 everyday_manager.py none'";
     let mut check = user.kelson("check --scenario base.yaml --save scenario.yaml --record --operator");
     succeeds(check.args([operator, "--", "sh", "-ec", &test]).env("AWS_SECRET_ACCESS_KEY", "example"));
     let scenario = fs::read_to_string(user.path("scenario.yaml")).unwrap();

@@ -187,7 +187,7 @@ segments-test:
 	@KELSON_STORE_SEGMENTS_FROM=0 bash .ci/test "$(CACHE)/nextest" quick backup:: cluster:: faults:: released:: store::
 
 cargo-test:
-	@cargo test $(ARGS)
+	@cargo test $(ARGS) $(if $(filter --,$(ARGS)),,--) $(if $(filter %-ignored,$(ARGS)),,--include-ignored)
 
 .PHONY: doc-tests fuzz-lint conformance-sample
 doc-tests:

@@ -107,6 +107,7 @@ fn workloads_run_with_auth_enabled() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn written_bytes_a_delay_a_new_member_and_a_start_are_measured() {
     let workloads = "--workload=put-bytes,put-delay,new-member,start";
     let report =
@@ -124,6 +125,7 @@ fn written_bytes_a_delay_a_new_member_and_a_start_are_measured() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_short_soak_kills_members_and_checks_all_data() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let dir = folder.path().display().to_string();

@@ -81,24 +81,28 @@ fn holds(library: &Library) {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn go_clientv3_and_its_concurrency_helpers() {
     let parts = &["basics", "transactions", "sizes", "leases", "locks", "auth", "restarts"];
     holds(&Library { name: "go", program: "session-go", script: None, parts });
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn rust_etcd_client() {
     let parts = &["basics", "transactions", "sizes", "leases", "locks", "auth", "restarts"];
     holds(&Library { name: "rust", program: "session-rust", script: None, parts });
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn python_etcd3() {
     let parts = &["basics", "transactions", "sizes", "leases", "locks", "auth", "restarts"];
     holds(&Library { name: "python", program: "python/bin/python", script: Some("python/session.py"), parts });
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn node_etcd3() {
     let parts = &["basics", "transactions", "sizes", "leases", "locks", "auth", "restarts"];
     holds(&Library { name: "node", program: "node", script: Some("node/session.js"), parts });

@@ -278,8 +278,9 @@ fn holds(name: &str) {
 }
 
 macro_rules! stories {
-    ($($name:ident)*) => {
+    ($($(#[$attribute:meta])* $name:ident)*) => {
         $(#[test]
+        $(#[$attribute])*
         fn $name() {
             holds(stringify!($name));
         })*
@@ -296,7 +297,13 @@ macro_rules! stories {
     };
 }
 
-stories! { cluster keys leases locks mirror snapshots transactions users watches }
+stories! {
+    cluster
+    #[ignore = "slow; `make test-long` runs it"] keys
+    leases locks mirror snapshots transactions
+    #[ignore = "slow; `make test-long` runs it"] users
+    watches
+}
 
 #[test]
 fn a_story_is_split_into_steps() {

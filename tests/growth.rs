@@ -26,6 +26,7 @@ const BOUND: f64 = (LEASES * RENEWALS * SIZE / 3) as f64;
 const SETTLE: u64 = 60;
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn heartbeats_do_not_fill_the_store() {
     for kind in Kind::all() {
         let server = Server::start(&kind);

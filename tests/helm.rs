@@ -21,6 +21,7 @@ fn run(program: &Path, cluster: &Cluster, arguments: &[&str], succeeds: bool) ->
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_test_fails_without_endpoints_and_helm_shows_that_a_success_may_be_guessed() {
     let Some(program) = peer_file("helm", "the test with Helm") else { return };
     let cluster = Cluster::dev(1, &[]);
@@ -37,6 +38,7 @@ fn a_test_fails_without_endpoints_and_helm_shows_that_a_success_may_be_guessed()
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_chart_is_installed_upgraded_rolled_back_and_removed() {
     let Some(program) = peer_file("helm", "the test with Helm") else { return };
     let cluster = Cluster::dev(2, &[]);

@@ -99,6 +99,7 @@ fn shows(text: &str, expected: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_first_afternoon_on_one_process() {
     let cluster = Cluster::dev(5, &[]);
     if let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) {
@@ -107,6 +108,7 @@ fn a_first_afternoon_on_one_process() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_first_afternoon_on_a_real_etcd() {
     let Some(etcd) = peer("KELSON_TEST_ETCD", "kubectl against the API server on a real etcd") else { return };
     let cluster = Cluster::on_etcd(&etcd, 5);

@@ -40,6 +40,7 @@ async fn renew(client: &mut LeaseClient<Channel>, ids: std::ops::RangeInclusive<
 /// One stream per member renews all leases. If each renewal needed its own heartbeat round, one pass would take longer
 /// than a lease lives.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `make test-long` runs it"]
 async fn thousands_of_leases_stay_alive_over_one_stream() {
     let mut group = Group::new(&THREE, None);
     group.start_all();
@@ -62,6 +63,7 @@ async fn thousands_of_leases_stay_alive_over_one_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `make test-long` runs it"]
 async fn leases_have_their_full_time_after_all_members_stood_still() {
     let mut group = Group::new(&THREE, None);
     group.start_all();

@@ -131,6 +131,7 @@ fn three_members_are_one_store_through_kills_and_a_rolling_restart() {
 
 /// etcd's own Go client with all endpoints, under constant load: see `tests/peers/session/rolling.go`.
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_go_client_works_on_through_a_rolling_restart() {
     let Some(program) = peer_file("session-go", "the Go client through a rolling restart") else { return };
     let mut group = Group::new(&["a", "b", "c"], None);

@@ -206,6 +206,7 @@ fn each(flag: &str, values: &[String]) -> impl Iterator<Item = String> {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_deployment_runs_real_containers() {
     let machine = Machine::start(|programs, images| {
         let flags = ["--nodes", "2", "--real-node", "--program-dir"].map(String::from);
@@ -232,6 +233,7 @@ fn a_deployment_runs_real_containers() {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_machine_joins_and_leaves() {
     let machine = Machine::start(|_, _| vec!["--nodes=1".into(), format!("--api-listen={ADDRESS}:0")]);
     let Some(mut machine) = machine else { return };

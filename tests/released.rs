@@ -148,6 +148,7 @@ fn the_data_of_one_member_opens_completely() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_store_with_segments_opens_completely() {
     let Some(etcdctl) = peer("KELSON_TEST_ETCDCTL", "the segments of a released store") else { return };
     for release in &RELEASES[3..] {
@@ -168,6 +169,7 @@ fn a_store_with_segments_opens_completely() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_data_of_three_members_opens_completely() {
     let Some(etcdctl) = peer("KELSON_TEST_ETCDCTL", "the data of released clusters") else { return };
     for release in RELEASES {

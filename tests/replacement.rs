@@ -153,6 +153,7 @@ fn rolled_out(kubectl: &Kubectl) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn controllers_replace_each_other_under_load() {
     let Some(real) = peer_file("kube-controller-manager", "the test with kube-controller-manager") else { return };
     let Some(etcd) = peer("KELSON_TEST_ETCD", "the exchange with kube-controller-manager") else { return };

@@ -60,7 +60,8 @@ const UNWANTED: &[&[&str]] = &[
     &["unimplemented", "!("],
     &["FIX", "ME"],
     &["dbg", "!("],
-    &["#[ig", "nore"],
+    // An ignored test must state its reason. The long tier runs it.
+    &["#[ig", "nore]"],
     &["allow(dead", "_code)"],
     &["env!(\"CARGO_", "MANIFEST_DIR"],
 ];

@@ -398,6 +398,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 1000, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow; `make test-long` runs it"]
     fn decisions_equal_the_reference(seed in any::<u64>(), steps in 5..40usize) {
         run(seed, steps);
     }

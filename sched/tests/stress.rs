@@ -134,6 +134,7 @@ fn claim(count: usize) -> ResourceClaim {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_device_is_never_given_twice() {
     let mut rng = StdRng::seed_from_u64(11);
     let mut cluster = Cluster::new(WORKERS, 1).with_work_per_worker(0);

@@ -281,6 +281,7 @@ fn ask(program: &Path, snapshots: &[Snapshot]) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn upstream_plugins_find_the_same_nodes_and_scores() {
     let Some(program) = kelson_skip::peer_file("scheduler-plugins", "the comparison with upstream") else { return };
     let snapshots: Vec<_> = (0..SNAPSHOTS).map(snapshot).collect();

@@ -112,6 +112,7 @@ fn the_variable_reports_its_seed_its_faults_and_its_mistakes() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn all_three_members_of_a_cluster_have_the_rules() {
     let Some(user) = user_with_kubectl() else { return };
     let script = r#"

@@ -85,6 +85,7 @@ fn a_crash_between_two_writes_shows_a_bug() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_printed_command_fails_until_the_bug_is_fixed() {
     let Some(buggy) = Project::with_kubectl(BUGGY, SCENARIO) else { return };
     let Some(fixed) = Project::with_kubectl(&BUGGY.replace(" &&", ";"), SCENARIO) else { return };
@@ -114,6 +115,7 @@ fn no_process_or_file_outlasts_a_signal() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn what_cannot_be_checked_is_an_error() {
     for (scenario, expected) in [
         (SCENARIO, "keeps exiting (exit status: 3); the end of its output:\nno licence"),
@@ -130,6 +132,7 @@ fn what_cannot_be_checked_is_an_error() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_operator_whose_work_is_not_compared_does_not_pass() {
     for (operator, scenario, expected) in [
         (r#""$KUBECTL" create configmap parcel; sleep 300"#, SCENARIO.into(), "reacts to no step"),
@@ -145,6 +148,7 @@ fn an_operator_whose_work_is_not_compared_does_not_pass() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_assertion_that_fails_after_a_crash_is_a_finding() {
     let assertion = r#"  settle: false
 - run: '"$KELSON_TEST_KUBECTL" wait --for=create cm/parcel --timeout=15s'"#;
@@ -154,6 +158,7 @@ fn an_assertion_that_fails_after_a_crash_is_a_finding() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_operator_that_trusts_a_stale_list_deletes_wrongly() {
     let cleanup = r#""$KUBECTL" get --raw '/api/v1/configmaps?resourceVersion=0' | grep -q invoice ||
   "$KUBECTL" delete configmap parcel --ignore-not-found --wait=false"#;

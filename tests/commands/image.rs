@@ -10,6 +10,7 @@ use crate::program::Program;
 const SCRIPT: &str = include_str!("image.sh");
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn containerd_runs_the_image_as_a_cluster_and_as_etcd() {
     let Some(archive) = peer(PACKAGE, "the image").and_then(|_| package(".oci.tar")) else { return };
     let Some(containerd) = peer_file("containerd", "the image") else { return };

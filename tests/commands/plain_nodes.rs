@@ -79,6 +79,7 @@ fn a_cluster_of_kind_has_an_instance_type_and_shapes() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_pool_has_more_than_1000_nodes() {
     let user = User::new();
     // Their CPUs also exceed the quota of the region.

@@ -167,6 +167,7 @@ fn orphaning_keeps_the_fields_that_the_preferred_version_lacks() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_client_that_does_not_read_loses_its_connection_and_the_route_stays() {
     let Some(operator) = Operator::install() else { return };
     operator.create(&operator.secret);

@@ -53,11 +53,13 @@ fn a_workload_is_tested_on_a_named_cluster() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn two_teams_share_gpus() {
     follow(&User::new(), "queues");
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_of_servers_is_set_up() {
     follow(&User::new(), "server");
 }
@@ -73,6 +75,7 @@ fn etcd_and_the_control_plane_are_replaced() {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_script_for_aks_runs_offline() {
     let user = User::new();
     let Some(az) = peer_file("azure/bin/az", "a tutorial") else { return };
@@ -81,6 +84,7 @@ fn a_script_for_aks_runs_offline() {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_bug_in_an_operator_is_found_and_fixed() {
     if peer_file("site-operator.test", "a tutorial").is_none() {
         return;

@@ -54,6 +54,7 @@ fn cuts(default: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_rollout_survives_power_cuts() {
     let mut random = rand::rngs::StdRng::seed_from_u64(seed());
     let runtime =

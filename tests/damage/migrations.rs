@@ -51,6 +51,7 @@ fn cut_over(member: &Member) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_crash_during_the_import_following_or_cut_over_from_etcd_loses_nothing() {
     const IN_ETCD: usize = 8;
     let Some(etcd) = peer("KELSON_TEST_ETCD", "following a real etcd") else { return };

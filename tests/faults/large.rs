@@ -89,6 +89,7 @@ fn peak(program: &Program) -> usize {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn data_sets_larger_than_memory_are_served() {
     let mib = size();
     // A quarter of the values, but at least the memory of a nearly empty store.

@@ -66,6 +66,7 @@ fn a_forwarded_write_that_has_timed_out_is_not_proposed_when_the_link_heals() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_large_value_on_slow_links_is_replicated_without_an_election_and_later_writes_go_on() {
     let Some(network) = Network::new(3) else { return };
     let mut group = Group::new(&["a", "b", "c"], Some(network));

@@ -113,12 +113,13 @@ fn network(group: &Group) -> &Network {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn whatever_happens_to_some_members_all_of_them_are_one_store() {
     let rounds = setting("KELSON_TEST_ROUNDS").unwrap_or(ROUNDS);
     let seed = setting("KELSON_TEST_SEED").unwrap_or_else(rand::random);
     let count = setting("KELSON_TEST_MEMBERS").map_or(3, |count| (count as usize).clamp(3, NAMES.len()));
     eprintln!(
-        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_ROUNDS={rounds} KELSON_TEST_MEMBERS={count} cargo test --test all whatever_happens"
+        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_ROUNDS={rounds} KELSON_TEST_MEMBERS={count} cargo test --test all whatever_happens -- --ignored"
     );
     let mut random = StdRng::seed_from_u64(seed);
     let mut group = Group::new(&NAMES[..count], Network::new(count));

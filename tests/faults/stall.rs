@@ -31,6 +31,7 @@ fn resident(program: &Program) -> u64 {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_client_that_stands_still_holds_up_nobody() {
     let Some(etcdctl) = peer("KELSON_TEST_ETCDCTL", "a client that stands still") else { return };
     let place = Place::new();

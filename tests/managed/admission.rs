@@ -86,11 +86,13 @@ fn maintain_despite(manifest: &str) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_policy_that_denies_everything_prevents_no_maintenance() {
     maintain_despite(&denying_policy());
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_webhook_that_is_down_prevents_no_maintenance() {
     maintain_despite(&absent_webhook());
 }

@@ -10,16 +10,19 @@ use crate::program::Program;
 const ALL: u64 = 1200;
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_azure_cli_manages_clusters() {
     run(include_str!("az.sh"));
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_commands_in_refusals_work() {
     run(include_str!("az_remedies.sh"));
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_azure_cli_manages_what_is_around_a_cluster() {
     run(include_str!("az_around.sh"));
 }

@@ -188,6 +188,7 @@ fn kill_both(region: Region, upgraded: &dyn Fn() -> usize, nodes: u64, patience:
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn budgets_hold_while_a_cluster_is_upgraded_and_its_processes_are_killed() {
     let nodes = std::env::var("KELSON_TEST_NODES").ok().and_then(|nodes| nodes.parse().ok()).unwrap_or(9);
     let load = Load { nodes, deployments: nodes * 5 / 6, patience: super::CHANGE + nodes * 5 };

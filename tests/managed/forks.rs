@@ -8,6 +8,7 @@ use super::{CHANGE, Region, path_of};
 use crate::poll;
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_is_forked_restored_to_a_time_and_woken_by_a_client() {
     let region = Region::start(&[]);
     let runtime = Runtime::new().expect("a runtime");

@@ -36,6 +36,7 @@ fn a_full_disk_refuses_a_cluster_and_the_region_goes_on() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_whose_port_is_taken_starts_when_the_port_is_free_again() {
     let region = Region::start(&[]);
     region.run(&["create", "c1", "--node-count", "1"]);

@@ -90,6 +90,7 @@ fn exists(error: String) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_tier_of_a_running_cluster_changes_both_ways_and_keeps_its_data() {
     let region = Region::start(&[]);
     create(&region, "Free");

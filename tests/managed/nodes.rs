@@ -46,6 +46,7 @@ fn wait_for(kubectl: &Kubectl, objects: &str, path: &str, text: &str) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_size_of_a_node_decides_its_disks() {
     let Some((region, kubectl)) = start() else { return };
     create_pod(&region, "three", "managed-csi", 3);
@@ -65,6 +66,7 @@ fn the_size_of_a_node_decides_its_disks() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_lost_node_is_rebooted_after_five_minutes() {
     let Some((region, kubectl)) = start() else { return };
     assert!(field(&kubectl, "nodes", "..osImage").starts_with("Flatcar"));
@@ -80,6 +82,7 @@ fn a_lost_node_is_rebooted_after_five_minutes() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_that_becomes_dual_stack_has_ipv6_services_and_endpoints() {
     let Some((region, kubectl)) = start() else { return };
     kubectl.ok(&words("create deployment web --image nginx"));

@@ -22,6 +22,7 @@ const PAGES: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_region_is_seen_and_scaled_in_the_browser() {
     let Some(mut browser) = Browser::start().await else { return };
     let region = Region::start(&["--portal-listen", "127.0.0.1:0"]);
@@ -56,6 +57,7 @@ async fn confirm(browser: &mut Browser, region: &Region, form: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn clusters_and_pools_are_created_and_upgraded_with_the_options_of_the_command_line() {
     let Some(mut browser) = Browser::start().await else { return };
     let region = Region::start(&["--portal-listen", "127.0.0.1:0"]);

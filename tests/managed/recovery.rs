@@ -123,6 +123,7 @@ fn a_cut_journal_fails_its_verification_and_its_restore() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn backups_that_cannot_be_written_show_in_exit_status_health_and_metrics() {
     let region = Region::start(&[]);
     region.run(&["create", "c", "--nodes", "1"]);
@@ -151,6 +152,7 @@ fn backups_that_cannot_be_written_show_in_exit_status_health_and_metrics() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_that_cannot_be_deleted_fails_the_deletion_of_its_group_until_it_can() {
     let shop = Shop::region(&[]);
     shop.create();
@@ -191,6 +193,7 @@ fn a_lock_ends_a_complete_deployment_before_its_first_deletion() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_restore_that_does_not_start_gives_the_earlier_store_back() {
     let shop = Shop::region(&[]);
     shop.create();
@@ -209,6 +212,7 @@ fn a_restore_that_does_not_start_gives_the_earlier_store_back() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn three_members_replace_a_first_one_without_a_store_and_are_restored() {
     let shop = Shop::region(&[]);
     shop.create();

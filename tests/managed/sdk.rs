@@ -10,6 +10,7 @@ use crate::program::Program;
 const ALL: u64 = 600;
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_python_sdk_manages_clusters() {
     let Some(python) = peer_file("azure-sdk/bin/python", "the Azure SDK for Python against the region") else { return };
     let region = Region::start(&[]);
@@ -24,6 +25,7 @@ fn the_python_sdk_manages_clusters() {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_table_of_properties_has_those_of_the_specification() {
     let Some(python) = peer_file("azure-sdk/bin/python", "the table of properties against Azure's SDK") else { return };
     let script = include_str!("specification.py");

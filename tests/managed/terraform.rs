@@ -15,6 +15,7 @@ use crate::program::Program;
 const HALF: u64 = 240;
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn terraforms_client_manages_clusters() {
     let Some(session) = peer_file("session-terraform", "the client library of Terraform's provider") else { return };
     let region = Region::start(&[]);

@@ -111,6 +111,7 @@ fn an_advance_runs_each_cron_job_at_its_time() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn ttls_back_offs_tolerations_pod_autoscalers_and_tokens_act_in_order() {
     let Some((region, kubectl)) = start() else { return };
     let token = kubectl.ok(&words("create token default --duration 2h"));
@@ -151,6 +152,7 @@ fn ttls_back_offs_tolerations_pod_autoscalers_and_tokens_act_in_order() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_node_that_the_autoscaler_removes_on_the_second_day_is_billed_for_two_days() {
     let Some((region, kubectl)) = start() else { return };
     let api = region.api();
@@ -200,6 +202,7 @@ fn time_of_nodes(kubectl: &Kubectl, pod: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn years_ahead_a_cluster_keeps_its_time_and_its_credentials_through_each_operation() {
     let region = Region::start(&[]);
     region.run(&words("create other --nodes 1"));
@@ -247,6 +250,7 @@ fn years_ahead_a_cluster_keeps_its_time_and_its_credentials_through_each_operati
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn kills_and_interrupts_during_an_advance_lose_no_time_and_no_run() {
     let Some((mut region, kubectl)) = start() else { return };
     let first = create_hourly(&kubectl);

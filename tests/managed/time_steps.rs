@@ -12,6 +12,7 @@ fn steps(stops: &Value) -> u64 {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn heartbeats_cost_no_steps_and_only_a_lost_node_loses_its_pods() {
     let region = Region::start(&[]);
     region.run(&words("create c --nodes 2"));
@@ -42,6 +43,7 @@ fn heartbeats_cost_no_steps_and_only_a_lost_node_loses_its_pods() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn polling_pauses_during_an_advance_until_something_changes() {
     let Some((region, kubectl)) = start() else { return };
     for command in [
@@ -109,6 +111,7 @@ fn outcome(kubectl: &Kubectl, namespace: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn one_advance_several_advances_and_waiting_have_the_same_outcome() {
     let Some((region, kubectl)) = start() else { return };
     create_jobs(&kubectl, "once");

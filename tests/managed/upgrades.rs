@@ -43,6 +43,7 @@ fn begin_upgrade(api: &Api, version: &str) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_upgrade_survives_a_crash_and_keeps_the_pods() {
     let region = Region::start(&[]);
     region.run(&["create", "c1", "--node-count", "3", "--kubernetes-version", "1.34"]);

@@ -47,6 +47,7 @@ pub async fn open_until(browser: &mut Browser, url: &str, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_shell_runs_in_the_browser() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::dev(1, &["--portal-listen", "127.0.0.1:0"]);
@@ -69,6 +70,7 @@ async fn a_shell_runs_in_the_browser() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn logs_are_queried_in_the_browser() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::dev(2, &["--portal-listen", "127.0.0.1:0"]);
@@ -90,6 +92,7 @@ async fn logs_are_queried_in_the_browser() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_deployment_is_rolled_back_in_the_browser() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::dev(1, &["--portal-listen", "127.0.0.1:0"]);

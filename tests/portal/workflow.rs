@@ -113,6 +113,7 @@ impl Session {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn an_administrator_and_a_user_of_one_namespace_deploy_repair_and_observe() {
     let Some(browser) = Browser::start().await else { return };
     let cluster = Cluster::dev(1, &["--portal-listen", "127.0.0.1:0"]);

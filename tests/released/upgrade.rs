@@ -65,6 +65,7 @@ async fn lead(members: &[Channel], next: usize) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn members_of_a_release_are_replaced_one_by_one_under_writes() {
     let Some(released) = released() else { return };
     let mut group = Group::new(&MEMBERS, None);
@@ -125,6 +126,7 @@ fn pods(kubectl: &Kubectl, selector: &str) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn a_rollout_goes_on_in_place_and_no_pod_restarts() {
     let Some(released) = released() else { return };
     let folder = tempfile::tempdir().expect("a temporary folder");

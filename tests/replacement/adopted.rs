@@ -66,6 +66,7 @@ fn start_proxy(port: u16) -> (String, mpsc::Receiver<String>) {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn webhooks_are_called_through_the_proxies_and_with_the_cas_of_the_environment() {
     // The API server is its own token webhook, and refuses the anonymous call once TLS has succeeded.
     for (scheme, authorities, request) in [
@@ -100,6 +101,7 @@ fn webhooks_are_called_through_the_proxies_and_with_the_cas_of_the_environment()
 }
 
 #[tokio::test]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn an_adopted_cluster_keeps_its_version_and_stops_kubeadm_upgrade_but_not_kubeadm_reset() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let _programs = start(folder.path(), free_port(), "--emulated-version=1.34 --adopted-version=1.34.2", &[]);

@@ -36,21 +36,25 @@ enum Writer {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn kelson_serves_what_kube_apiserver_stores_as_protobuf() {
     run(Writer::Kubernetes, &[]);
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn kelson_serves_what_kube_apiserver_stores_as_json() {
     run(Writer::Kubernetes, &["--storage-media-type=application/json"]);
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn kelson_serves_what_kube_apiserver_stores_as_yaml_and_cbor() {
     run(Writer::Kubernetes, &["--storage-media-type=application/yaml", "--feature-gates=CBORServingAndStorage=true"]);
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn kube_apiserver_serves_what_kelson_stores() {
     run(Writer::Kelson, &[]);
 }

@@ -77,6 +77,7 @@ fn wait_for_page(scheduler: &Program, path: &str, expected: &str) {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn without_a_cluster_the_chart_renders_no_kinds_and_refuses_mistakes() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let Some(helm) = Helm::new(&folder.path().join("none")) else { return };
@@ -106,6 +107,7 @@ fn without_a_cluster_the_chart_renders_no_kinds_and_refuses_mistakes() {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn the_scheduler_of_the_chart_gets_ready_and_works_with_its_rights_and_its_queues_outlive_it() {
     let cluster = Cluster::dev(1, &[]);
     let Some(helm) = Helm::new(&cluster.kubeconfig) else { return };

@@ -27,6 +27,7 @@ const CLASSES: Gvr =
 const DRIVER: &str = "gpu.example.com";
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn devices_are_given_at_an_unmodified_kube_apiserver() {
     let Some(binary) = peer("KELSON_TEST_KUBE_APISERVER", "devices at a real kube-apiserver") else { return };
     let upstream = Upstream::start(&binary);

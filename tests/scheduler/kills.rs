@@ -100,12 +100,13 @@ impl Pair<'_> {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn killing_the_scheduler_loses_and_doubles_nothing() {
     let pods: usize = setting("KELSON_TEST_PODS").unwrap_or(PODS).next_multiple_of(PODS_PER_NODE);
     let kills: usize = setting("KELSON_TEST_KILLS").unwrap_or(KILLS);
     let seed: u64 = setting("KELSON_TEST_SEED").unwrap_or_else(rand::random);
     eprintln!(
-        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_PODS={pods} KELSON_TEST_KILLS={kills} cargo test --test all killing_the_scheduler"
+        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_PODS={pods} KELSON_TEST_KILLS={kills} cargo test --test all killing_the_scheduler -- --ignored"
     );
     let mut random = StdRng::seed_from_u64(seed);
     // Number of pods before the last kill.

@@ -54,6 +54,7 @@ fn large(name: &str, class: &str, cpu: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn kube_scheduler_works_with_its_own_rights() {
     let Some(real) = peer_file("kube-scheduler", "the test with kube-scheduler") else { return };
     let Some(etcd) = peer("KELSON_TEST_ETCD", "kube-scheduler on our API server") else { return };

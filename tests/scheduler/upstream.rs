@@ -182,6 +182,7 @@ pub fn on(node: &str) -> Value {
 }
 
 #[test]
+#[ignore = "needs the programs that `make test-long` installs"]
 fn an_unmodified_kube_apiserver_is_served() {
     let Some(binary) = peer("KELSON_TEST_KUBE_APISERVER", "the scheduler at a real kube-apiserver") else { return };
     let upstream = Upstream::start(&binary);

@@ -103,6 +103,7 @@ fn earlier_tokens_end_with_the_retirement_of_their_key_and_return_with_its_backu
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_rotation_waits_for_an_absent_server_and_a_revocation_does_not() {
     let runtime = &Runtime::new().expect("a runtime");
     let mut machines = ["first", "second", "third"].map(Machine::new);

@@ -90,11 +90,13 @@ fn maintain(obstacle: Obstacle) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn maintenance_goes_on_while_a_webhook_is_down() {
     maintain(Obstacle::Webhook);
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn maintenance_goes_on_under_a_policy_that_denies_everything() {
     maintain(Obstacle::Policy);
 }
@@ -160,6 +162,7 @@ fn boot_until_the_kubelet_runs(server: &mut Machine, programs: &Path) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_kubelet_of_a_server_starts_while_a_webhook_is_down_also_with_new_cas() {
     // The namespaces end with the thread.
     let isolated = std::thread::spawn(|| {

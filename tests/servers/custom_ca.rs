@@ -136,6 +136,7 @@ fn a_ca_that_cannot_serve_is_refused_with_the_reason() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cluster_keeps_its_custom_ca_until_a_command_names_the_next() {
     let runtime = &Runtime::new().expect("a runtime");
     let pki = Pki::new();

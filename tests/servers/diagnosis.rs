@@ -187,6 +187,7 @@ fn a_bundle_has_no_planted_secret_also_without_the_server_and_profiling_can_be_o
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn rejected_objects_leave_no_values_in_the_log_the_health_check_or_a_bundle() {
     let mut cluster = Fixture::start(Machine::new("first"), &[]);
     let file = cluster.server.data().join("manifests/app.yaml");

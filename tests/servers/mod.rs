@@ -155,6 +155,7 @@ fn lost_data_and_a_late_join_start_no_other_cluster(stopped: &Machine, url: &str
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn three_servers_join_rotate_their_keys_and_replace_their_leader() {
     let runtime = Runtime::new().expect("a runtime");
     let mut machines = Vec::from(["first", "second", "third"].map(Machine::new));

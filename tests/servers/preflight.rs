@@ -92,6 +92,7 @@ fn the_flag_moves_a_single_server_only_after_its_checks_and_a_backup() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_flag_of_one_server_does_not_move_the_cluster_beyond_another() {
     let mut cluster = Fixture::start(Machine::new("first"), &["--kubernetes-version=1.33"]);
     let mut second = Machine::new("second");

@@ -16,6 +16,7 @@ fn delete_named_files(machine: &Machine, message: &str) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_remedies_for_joins_and_removals_work() {
     let mut cluster = Fixture::start(Machine::new("first"), &[]);
     let url = cluster.server.url();
@@ -53,6 +54,7 @@ fn the_remedies_for_joins_and_removals_work() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_removal_that_would_cost_the_quorum_names_the_server_to_remove_first() {
     let mut cluster = Fixture::start(Machine::new("first"), &[]);
     let mut others = ["second", "third"].map(Machine::new);
@@ -87,6 +89,7 @@ fn the_remedies_for_a_taken_name_or_address_of_a_node_work() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_remedies_for_keys_work() {
     let machine = Machine::new("first");
     machine.configure("");

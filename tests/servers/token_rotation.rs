@@ -26,6 +26,7 @@ fn the_token_is_rotated_only_with_a_backup_that_it_opens() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_rotation_that_cannot_go_on_says_why() {
     let mut cluster = Fixture::start(Machine::new("first"), &[]);
     let mut second = Machine::new("second");

@@ -32,6 +32,7 @@ const PATHS: &[&str] = &[
 const PATIENCE: u64 = 60;
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn probes_are_answered_as_by_etcd() {
     compare("health.txt", |program| {
         let mut told = learner(program);

@@ -31,6 +31,7 @@ fn puts(program: &Path, flags: &[String]) -> (bool, String) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn clients_show_certificates_and_new_files_reach_the_next_connection() {
     let Some(program) = peer("KELSON_TEST_ETCDCTL", "etcdctl over TLS") else { return };
     let folder = tempfile::tempdir().expect("a temporary folder");

@@ -214,11 +214,12 @@ impl World {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn workers_never_over_commit_and_leave_nothing_pending_that_fits() {
     let wanted = setting("KELSON_TEST_CLAIMS").unwrap_or(CLAIMS);
     let seed = setting("KELSON_TEST_SEED").unwrap_or_else(rand::random);
     eprintln!(
-        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_CLAIMS={wanted} cargo test -p kelson-sched --test reference workers_never"
+        "replay: KELSON_TEST_SEED={seed} KELSON_TEST_CLAIMS={wanted} cargo test -p kelson-sched --test reference workers_never -- --ignored"
     );
     let mut random = StdRng::seed_from_u64(seed);
     let templates = (0..TEMPLATES).map(|_| apart(&mut random)).collect();

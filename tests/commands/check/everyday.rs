@@ -40,6 +40,7 @@ fn assert_found(bug: &str, rest: &str, signature: &str) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn requests_that_are_refused_again_and_again_are_found() {
     assert_found("invalid", "", "refused-request create services 422");
     assert_found("denied", "", "refused-request create serviceaccounts 403");
@@ -47,16 +48,19 @@ fn requests_that_are_refused_again_and_again_are_found() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_exit_without_a_fault_is_found() {
     assert_found("exit", "- delete: blog/news", "unexpected-exit of the operator");
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_deletion_that_never_ends_is_found_without_a_wait() {
     assert_found("finalizer", "- delete: blog/news\nsecondObject: false", "stuck-finalizer Blog example.com/archive");
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn unrepaired_drift_is_found() {
     for (bug, kind) in [("unwatched", "Service"), ("filtered-updates", "ConfigMap")] {
         assert_found(bug, "secondObject: false", &format!("unrepaired-drift {kind} news"));
@@ -66,6 +70,7 @@ fn unrepaired_drift_is_found() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn two_objects_that_share_a_name_or_a_selector_are_found() {
     assert_found("fixed-name", "drift: false", "interference ConfigMap settings");
     assert_found("wide-selector", "drift: false", "interference Service news");
@@ -73,12 +78,14 @@ fn two_objects_that_share_a_name_or_a_selector_are_found() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_cleanup_that_deletes_too_much_or_too_little_is_found() {
     assert_found("wide-cleanup", "drift: false", "interference Secret news");
     assert_found("no-owner", "drift: false", "leaked-object Service news-copy");
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_correct_operator_may_keep_a_secret_and_leave_fields_to_others() {
     let Some(user) = developer() else { return };
     let (output, _) = run(&user, &format!("{CORRECT} --faults missed-step {QUICK}"), 0);
@@ -88,6 +95,7 @@ fn a_correct_operator_may_keep_a_secret_and_leave_fields_to_others() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn manifests_that_only_a_client_side_apply_accepts_are_used() {
     let Some(user) = developer() else { return };
     let edit = |file: &str, old: &str, new: &str| {
@@ -100,6 +108,7 @@ fn manifests_that_only_a_client_side_apply_accepts_are_used() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_recording_reaches_neither_the_users_kubeconfig_nor_their_credentials() {
     let Some(user) = developer() else { return };
     let own = user.path("home/.kube/config");

@@ -75,6 +75,7 @@ fn the_derived_scenario_has_only_changes_that_the_api_server_accepts() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_sample_with_an_empty_spec_is_used_and_a_refused_one_is_named() {
     let Some(user) = developer() else { return };
     let sample =
@@ -97,6 +98,7 @@ fn a_mistake_in_the_syntax_of_the_only_sample_is_named() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_bug_is_found_without_a_scenario_and_the_printed_command_repeats_it() {
     let Some(user) = developer() else { return };
     let (output, errors) = run(&user, &format!("kelson check --faults crash --fail-fast {QUICK}"), 1);
@@ -110,6 +112,7 @@ fn a_bug_is_found_without_a_scenario_and_the_printed_command_repeats_it() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_recorded_test_shows_a_bug() {
     let Some(user) = developer() else { return };
     let test = r#"kubectl create namespace test
@@ -137,6 +140,7 @@ kubectl delete -n test shop sample"#;
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_recorded_test_with_a_command_in_a_pod_gets_a_remark() {
     let Some(user) = developer() else { return };
     let test = "kubectl run db --image nginx
@@ -150,6 +154,7 @@ kubectl exec db -- hostname";
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn an_operator_gets_scripted_answers_and_other_calls_give_hints() {
     let Some(user) = developer() else { return };
     fs::write(user.path("operator.sh"), CALLER).unwrap();

@@ -54,6 +54,7 @@ fn a_second_writer_stops_the_retention() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn backups_are_saved_locally_while_s3_is_down() {
     let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| (name, Path::new("test")));
     let mut machine = Machine::new("offline").with_environment(keys);

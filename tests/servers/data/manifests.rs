@@ -5,6 +5,7 @@ use std::fs;
 use super::*;
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn objects_outlast_a_lost_folder_until_an_administrator_decides() {
     let mut machine = Machine::new("applying");
     let folder = machine.data().join("manifests");

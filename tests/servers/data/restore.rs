@@ -68,6 +68,7 @@ fn a_linked_store_stays_on_its_disk_and_the_remedies_for_its_loss_work() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_reset_is_refused_beside_a_quorum_and_recovers_from_the_loss_of_one_of_two_stores() {
     let [mut first, mut second] = ["first", "second"].map(Machine::new);
     found(&mut first);

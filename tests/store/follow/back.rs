@@ -27,6 +27,7 @@ fn put_many(client: &Client, prefix: &str, lease: impl Fn(usize) -> i64) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn etcd_gets_each_revision_and_lease_although_the_store_has_compacted_them() {
     let Some(mut etcd) = Members::etcd(1) else { return };
     let mut random = workload::seeded();
@@ -59,6 +60,7 @@ fn etcd_gets_each_revision_and_lease_although_the_store_has_compacted_them() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_lease_that_is_granted_again_gets_its_new_time_in_etcd() {
     let Some(mut etcd) = Members::etcd(1) else { return };
     let ours = Members::returning(1, &etcd).started();
@@ -83,6 +85,7 @@ fn a_lease_that_is_granted_again_gets_its_new_time_in_etcd() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_lease_is_revoked_in_etcd_although_the_response_to_its_grant_was_lost() {
     let Some(mut etcd) = Members::etcd(1) else { return };
     let mut ours = Members::returning(1, &etcd);
@@ -106,6 +109,7 @@ fn a_lease_is_revoked_in_etcd_although_the_response_to_its_grant_was_lost() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn three_members_go_back_under_writes_and_relay_without_a_quorum() {
     let Some(old) = Members::etcd(3).map(Members::started) else { return };
     let mut ours = Members::following(3, &old).started();
@@ -147,6 +151,7 @@ fn three_members_go_back_under_writes_and_relay_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_lease_ends_only_in_the_store_before_the_way_back_and_only_in_etcd_after() {
     const TTL: i64 = 3;
     let Some(mut etcd) = Members::etcd(1) else { return };
@@ -176,6 +181,7 @@ fn a_lease_ends_only_in_the_store_before_the_way_back_and_only_in_etcd_after() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_store_goes_on_if_etcd_cannot_become_equal() {
     let Some(mut etcd) = Members::etcd(1) else { return };
     let ours = Members::returning(1, &etcd).started();

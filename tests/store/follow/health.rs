@@ -32,6 +32,7 @@ fn wait_for_readiness(ours: &Members, addresses: &[String], is_ready: bool) {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_stuck_or_diverged_copy_is_not_ready_until_it_is_repaired() {
     let Some(mut etcd) = Members::etcd(1).map(Members::started) else { return };
     etcd.client(0).put("key", "one").unwrap();

@@ -134,6 +134,7 @@ fn the_relay_skips_a_member_that_hangs() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn following_leaves_the_log_of_an_idle_etcd_alone() {
     let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
     let ours = Members::following(1, &etcd).started();
@@ -213,6 +214,7 @@ fn a_crash_in_the_cut_over_of_one_member_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_crash_in_the_cut_over_of_three_members_loses_nothing() {
     kill_during_cut_overs(3, &[]);
 }

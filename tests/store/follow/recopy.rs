@@ -26,6 +26,7 @@ fn write_and_compact(source: &Client) -> i64 {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn all_members_get_a_new_copy_after_a_compaction_while_they_relay() {
     let Some(etcd) = Members::etcd(1).map(Members::started) else { return };
     let source = etcd.client(0);

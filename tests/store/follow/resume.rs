@@ -39,6 +39,7 @@ fn a_member_that_hangs_hides_no_write() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn the_fence_of_a_stale_member_proves_nothing() {
     let Some((mut etcd, mut ours, fence)) = interrupted(3) else { return };
     etcd.group.terminate(0);

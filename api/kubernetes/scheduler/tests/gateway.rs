@@ -283,6 +283,7 @@ fn requested(pods: &BTreeMap<String, Value>) -> HashMap<String, u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow; `make test-long` runs it"]
 async fn two_thousand_pods_fill_two_hundred_nodes_exactly_through_losses_and_restarts() {
     let world = World::new().await;
     for at in 0..200 {

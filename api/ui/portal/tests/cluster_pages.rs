@@ -18,6 +18,7 @@ const LIVE: &[(&str, &str)] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn pages_are_reached_by_keyboard() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -42,6 +43,7 @@ async fn pages_are_reached_by_keyboard() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn pages_follow_the_cluster_and_say_when_the_session_ends() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -73,6 +75,7 @@ async fn pages_follow_the_cluster_and_say_when_the_session_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn several_objects_are_changed_at_once() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -108,6 +111,7 @@ async fn several_objects_are_changed_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn rows_that_are_selected_before_the_script_runs_stay_selected() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;

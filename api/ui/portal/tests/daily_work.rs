@@ -43,6 +43,7 @@ async fn main_text(browser: &mut Browser) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn applied_objects_need_attention_and_go_with_their_definition() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -75,6 +76,7 @@ async fn applied_objects_need_attention_and_go_with_their_definition() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_secret_is_on_no_page_until_it_is_revealed() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -97,6 +99,7 @@ async fn a_secret_is_on_no_page_until_it_is_revealed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_viewer_of_pods_gets_no_buttons_and_no_false_none() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;

@@ -17,6 +17,7 @@ use http::Method;
 use serde_json::{Value, json};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn trouble_appears_with_its_cause_and_goes_by_itself() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -45,6 +46,7 @@ async fn trouble_appears_with_its_cause_and_goes_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn lists_are_filtered_sorted_and_opened_by_keyboard_and_mouse() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -81,6 +83,7 @@ async fn lists_are_filtered_sorted_and_opened_by_keyboard_and_mouse() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn an_edit_is_checked_compared_and_applied() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -117,6 +120,7 @@ async fn end(portal: tokio::task::JoinHandle<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn an_ended_session_and_a_restart_are_said() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -139,6 +143,7 @@ async fn an_ended_session_and_a_restart_are_said() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_missing_permission_is_named() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::start().await;
@@ -173,6 +178,7 @@ async fn assert_accessible(browser: &mut Browser, axe: &str, address: SocketAddr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn pages_are_accessible() {
     let Some(axe) = axe() else { return };
     let Some(mut browser) = Browser::start().await else { return };

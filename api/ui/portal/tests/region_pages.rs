@@ -47,6 +47,7 @@ async fn sign_in(browser: &mut Browser, address: SocketAddr, page: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn every_page_shows_its_data_and_text_stays_text() {
     let region = Region::new();
     let Some((mut browser, address, _task)) = open(&region).await else { return };
@@ -64,6 +65,7 @@ async fn every_page_shows_its_data_and_text_stays_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn pages_are_reached_by_mouse_and_keyboard_and_follow_the_region() {
     let region = Region::new();
     let Some((mut browser, address, _task)) = open(&region).await else { return };
@@ -90,6 +92,7 @@ async fn pages_are_reached_by_mouse_and_keyboard_and_follow_the_region() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_change_shows_its_cost_first() {
     let region = Region::new();
     let Some((mut browser, ..)) = open(&region).await else { return };
@@ -109,6 +112,7 @@ async fn a_change_shows_its_cost_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_form_for_a_pool_that_is_gone_does_not_create_it() {
     let region = Region::new();
     let Some((mut browser, _, _task)) = open(&region).await else { return };
@@ -120,6 +124,7 @@ async fn a_form_for_a_pool_that_is_gone_does_not_create_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn queries_have_a_chart_a_table_and_an_address() {
     let region = Region::new();
     let Some((mut browser, address, _task)) = open(&region).await else { return };
@@ -135,6 +140,7 @@ async fn queries_have_a_chart_a_table_and_an_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn an_ended_session_a_missing_right_and_a_restart_are_said_on_every_page() {
     let region = Region::new();
     let Some((mut browser, address, task)) = open(&region).await else { return };
@@ -166,6 +172,7 @@ async fn an_ended_session_a_missing_right_and_a_restart_are_said_on_every_page()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_wrong_secret_is_refused() {
     let region = Region::new();
     let Some(mut browser) = Browser::start().await else { return };
@@ -178,6 +185,7 @@ async fn a_wrong_secret_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn the_regions_pages_are_accessible() {
     let Some(axe) = axe() else { return };
     let region = Region::new();

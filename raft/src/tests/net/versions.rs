@@ -18,6 +18,7 @@ fn value(node: &Node, key: &str) -> Option<(usize, i64)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow; `make test-long` runs it"]
 async fn members_of_all_versions_work_together_while_each_is_replaced() {
     let mut cluster = Cluster::found(&THREE, |config| config).await;
     let mut writes = 0;

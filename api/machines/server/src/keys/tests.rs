@@ -183,6 +183,7 @@ fn an_expired_custom_ca_is_repaired_only_with_its_replacement() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn a_damaged_file_is_refused_without_its_key_or_gives_a_ca_that_works() {
     let now = SystemTime::now();
     let file = custom_file(now + YEAR);

@@ -166,6 +166,7 @@ fn start(runtime: &tokio::runtime::Runtime) -> (Server, Option<RealEtcd>, Pair) 
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
 fn generated_stories_are_answered_as_by_etcd() {
     let cases = number("KELSON_TEST_CASES").unwrap_or(CASES).div_ceil(RUNNERS);
     let seed = number("KELSON_TEST_SEED").unwrap_or(0);

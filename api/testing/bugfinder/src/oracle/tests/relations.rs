@@ -109,6 +109,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow; `make test-long` runs it"]
     fn a_missed_spec_excuses_only_records_of_the_past(seed: u64) {
         let cases: [(&str, Step); 9] = [
             ("", &|run| run.set("Site", "status.restarts", 1)),

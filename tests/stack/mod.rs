@@ -1,6 +1,7 @@
 //! `kelson stack` on a cluster of `kelson dev`: deployed, listed, changed and removed.
 
 mod conversion;
+mod upgrade;
 
 use std::path::Path;
 use std::process::Command;

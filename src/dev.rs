@@ -180,7 +180,8 @@ pub async fn run(options: DevOptions) -> Result<()> {
         if options.nodes.is_some()
             && let Err(error) = kelson_nodesim::delete_surplus_nodes(&admin, &earlier).await
         {
-            tracing::warn!("nodes of an earlier start stay: {error}; {remedy}");
+            // The error comes last, because the log redacts everything after a policy's denial.
+            tracing::warn!("cannot delete the nodes of an earlier start ({remedy}): {error}");
         }
         wait_for_nodes(node_count, &nodes, timeout, &remedy).await;
         let ready_nodes = nodes.progress().ready.min(node_count as usize);

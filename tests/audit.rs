@@ -209,7 +209,7 @@ mod tests {
         many.put(&pod("2", "a", "1m")).unwrap();
         assert!(many.put(&pod("3", "a", "1m")).unwrap_err().contains("over-committed"));
 
-        assert!(audit().put(&pod("1", "c", "1m")).unwrap_err().contains("no node"));
+        assert!(audit().put(&pod("1", "c", "1m")).unwrap_err().contains("not a node"));
 
         let refused = String::from_utf8(pod("1", "a", "1m")).unwrap().replace("Pending", "Failed");
         assert!(audit().put(refused.as_bytes()).unwrap_err().contains("refused"));

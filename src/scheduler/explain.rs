@@ -173,7 +173,7 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
     let limit = if limit == 0 { usize::MAX } else { limit };
     println!("pod {}/{} ({})", explained.namespace, explained.name, explained.scheduler_name);
     match &explained.node {
-        Some(node) => println!("bound to {node}; below, what each node would say if it were to be placed anew"),
+        Some(node) => println!("bound to {node}. Results by node if the pod were scheduled again:"),
         None => println!("Pending. Filter results by node:"),
     }
     if let Some(held) = &explained.held {

@@ -193,7 +193,7 @@ fn the_scheduler_follows_each_request_and_places_a_name_once() {
 fn the_library_compiles_nothing_that_only_the_program_needs() {
     let crates = |features: &str| {
         let tree = ["tree", "--frozen", "--edges=no-dev", "--prefix=none", "--no-default-features", "--features"];
-        let output = Command::new("cargo").args(tree).arg(features).output().unwrap();
+        let output = Command::new("cargo").args(tree).args([features, "--package=kelson"]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
     };
@@ -201,7 +201,7 @@ fn the_library_compiles_nothing_that_only_the_program_needs() {
     for name in ["librocksdb-sys", "clap", "mimalloc", "kelson-managed", "kelson-kql", "kelson-portal", "kelson-node"] {
         let line = format!("\n{name} v");
         assert!(program.contains(&line), "the program lacks {name}");
-        assert!(!library.contains(&line), "see `cargo tree --no-default-features --edges no-dev --invert {name}`");
+        assert!(!library.contains(&line), "see `cargo tree -p kelson --no-default-features -e no-dev --invert {name}`");
     }
 }
 

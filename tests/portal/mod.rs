@@ -111,6 +111,7 @@ async fn a_deployment_is_rolled_back_in_the_browser() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the programs that `make test-long` installs"]
 async fn a_drain_of_selected_nodes_names_the_pods_that_would_be_lost() {
     let Some(mut browser) = Browser::start().await else { return };
     let cluster = Cluster::dev(1, &["--portal-listen", "127.0.0.1:0"]);

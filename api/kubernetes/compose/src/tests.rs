@@ -249,7 +249,7 @@ fn mistakes_are_named_with_line_and_path() {
     for (text, wanted) in [
         (service("imge: x"), "line 4: services.web has no key imge; did you mean image?"),
         (service("\tports: []"), "line 4: the line is indented with a tab"),
-        (service("ports: ['80:x']"), "line 4: services.web.ports[0]: \"x\" is not a port"),
+        (service("ports: ['80:x']"), "line 4: services.web.ports[0]: \"x\" is neither a port"),
         (service("volumes: ['data:/x']"), "data is not declared below volumes"),
         (service("volumes: ['~/src:/x']"), "~/src is on this machine, not on the nodes"),
         (service("networks: [front]"), "front is not declared below networks"),

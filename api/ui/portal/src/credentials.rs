@@ -120,7 +120,7 @@ users: [{name: ada, user: USER}]
         assert!(error("{client-certificate: /etc/passwd}").contains("--flatten"));
         assert!(error("{token: t, as: bob}").contains("impersonates"));
         assert!(error("{exec: {command: az}}").contains("neither"));
-        assert!(credentials("a: [").err().unwrap().contains("no kubeconfig"));
+        assert!(credentials("a: [").err().unwrap().contains("not a kubeconfig"));
         assert!(credentials("a: b").err().unwrap().contains("no current context"));
     }
 }

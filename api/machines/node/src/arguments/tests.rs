@@ -58,7 +58,7 @@ fn flags_of_kube_proxy_become_fields_except_those_of_its_log() {
 #[test]
 fn a_flag_that_kube_proxy_would_ignore_or_misread_is_refused() {
     for (flag, reason) in [
-        ("metrics-port=1", "no setting of kube-proxy"),
+        ("metrics-port=1", "not a setting of kube-proxy"),
         ("kubeconfig=/other", "the node's credentials"),
         ("proxy-mode=ipvs", "iptables or nftables"),
         ("iptables-sync-period=30", "a duration"),

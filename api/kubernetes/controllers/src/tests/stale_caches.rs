@@ -105,15 +105,17 @@ async fn a_job_does_not_replace_a_pod_that_it_has_counted() {
 #[tokio::test]
 async fn the_creator_of_a_deployment_has_time_to_update_it() {
     let context = context().await;
+    // This handler runs just before the controller's, so the time of the informer's first list does not count.
+    let (sender, observed) = std::sync::mpsc::channel();
+    context.deployments.on_change(move |_| sender.send(Instant::now()).unwrap());
     let controller = Deployments::new(&context);
     create(&context.client, &Gvr::DEPLOYMENTS, deployment(1)).await;
 
-    let start = Instant::now();
     tokio::select! {
         () = context.deployments.clone().run(context.client.clone()) => panic!("the informer has ended"),
         key = tokio::time::timeout(Duration::from_secs(10), controller.queue().next()) => assert!(key.is_ok()),
     }
-    assert!(start.elapsed() >= Duration::from_millis(25));
+    assert!(observed.try_recv().unwrap().elapsed() >= Duration::from_millis(25));
 }
 
 #[tokio::test]

@@ -209,9 +209,7 @@ conformance-sample:
 		echo "SKIPPED: the sample of the conformance tests needs e2e.test")
 
 LOOM := CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/loom RUSTFLAGS="--cfg loom"
-# The program is named so that the dependencies keep their features, and are not compiled again. `--benches` selects
-# the unit tests of kelson-raft alone, because the program's targets have `bench = false`.
-RAFT_LOOM := -p kelson -p kelson-raft --features kelson-raft/loom --benches
+RAFT_LOOM := -p kelson-raft --features loom --lib
 .PHONY: loom
 loom: setup ## the interleavings of the lock-free parts, in a target folder of their own
 	@echo "the loom tests of the lock-free parts (compiles for about a minute the first time)"

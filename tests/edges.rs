@@ -288,6 +288,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kelson-benches", &["kelson-common", "kelson-wire", "kelson-schema", "kelson-sched", "kelson-scheduler"]),
+    ("kelson-microbenchmarks", &[]),
 ];
 
 /// The groups of `api/` from the bottom up, with the other folders that have crates. A crate may depend on its own

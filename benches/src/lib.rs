@@ -6,8 +6,8 @@
 //! throughput. Open loops send at a fixed rate and measure latencies from when a request was due, so a stall of the
 //! server counts for every request that it delays (no coordinated omission).
 //!
-//! The crate links no API server and no store: they are processes, or the caller starts them. `benches/` has criterion
-//! micro-benchmarks of the core crates.
+//! The crate links no API server and no store: they are processes, or the caller starts them. `micro/` has criterion
+//! benchmarks of the core crates.
 
 pub mod api;
 mod child;

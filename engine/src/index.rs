@@ -1,5 +1,5 @@
-//! The index without the engine, for the benchmark that compares it with other ordered maps (`cargo bench -p
-//! kelson-benches --bench index`).
+//! The index without the engine, for the benchmark that compares it with other ordered maps (`cargo bench --bench
+//! index`).
 
 use std::hint::black_box;
 

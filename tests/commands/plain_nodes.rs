@@ -83,13 +83,22 @@ fn a_plain_cluster_has_the_newest_version_and_nothing_of_a_cloud() {
         .block_on(client(&user.path("config")).list(&Gvr::STORAGE_CLASSES, "", &ListParams::default()))
         .expect("storage classes")
         .items;
+    let mut system_pods = Vec::new();
+    for gvr in [Gvr::DEPLOYMENTS, Gvr::DAEMON_SETS] {
+        let workloads: Vec<Value> = runtime
+            .block_on(client(&user.path("config")).list(&gvr, "kube-system", &ListParams::default()))
+            .expect("system workloads")
+            .items;
+        assert!(!workloads.is_empty());
+        system_pods.extend(workloads.iter().map(|workload| workload["spec"]["template"].clone()));
+    }
     let printed = |command: &str| {
         let output = user.kelson(command).output().expect("kelson starts");
         assert!(output.status.success(), "{output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
-    let seen = format!("{} {} {}", json!(all), json!(classes), printed("cluster list"));
-    for word in ["azure", "aks-", "westus2", "Standard_", "RESOURCE GROUP", "LOCATION"] {
+    let seen = format!("{} {} {} {}", json!(all), json!(classes), json!(system_pods), printed("cluster list"));
+    for word in ["azure", "microsoft", "aks-", "westus2", "Standard_", "RESOURCE GROUP", "LOCATION"] {
         assert!(!seen.contains(word), "{word} in {seen}");
     }
     let invoice: Value = serde_json::from_str(&printed("cluster cost -o json")).expect("JSON");

@@ -65,11 +65,11 @@ pub fn objects(cluster: &Cluster) -> Vec<SystemObject> {
         object(Gvr::SERVICES, name, false, json!({"metadata": {"labels": {"k8s-app": name}}, "spec": spec}))
     };
     let mut objects = vec![
-        deployment("coredns", "kube-dns", "coredns:v1.13.1", "70Mi"),
+        deployment(cluster, "coredns", "kube-dns", "coredns:v1.13.1", "70Mi"),
         service("kube-dns", json!({"clusterIP": cluster.network().dns_service_ip(), "ports": dns_ports})),
-        deployment("metrics-server", "metrics-server", "metrics-server:v0.8.0", "130Mi"),
+        deployment(cluster, "metrics-server", "metrics-server", "metrics-server:v0.8.0", "130Mi"),
         service("metrics-server", json!({"ports": [{"port": 443, "targetPort": 4443}]})),
-        kube_proxy(&cluster.target_version),
+        kube_proxy(cluster),
     ];
     // The default class of a plain cluster serves only simulated nodes.
     if !cluster.is_plain() || cluster.has_real_vms() {
@@ -107,23 +107,31 @@ pub fn storage_classes(cluster: &Cluster, are_on: bool) -> Vec<SystemObject> {
     objects
 }
 
-fn image(name: &str) -> String {
-    format!("mcr.microsoft.com/oss/v2/kubernetes/{name}")
+/// Upstream's image for a plain cluster, and otherwise that of AKS. Only upstream's registry has the folder.
+fn image(cluster: &Cluster, upstream_folder: &str, tagged: &str) -> String {
+    if cluster.is_plain() {
+        format!("registry.k8s.io/{upstream_folder}{tagged}")
+    } else {
+        format!("mcr.microsoft.com/oss/v2/kubernetes/{tagged}")
+    }
 }
 
-/// Two replicas that prefer the nodes of system pools.
-fn deployment(name: &str, app: &str, tagged: &str, memory: &str) -> SystemObject {
+/// Two replicas that prefer the nodes of system pools. Those of a plain cluster have no label to prefer.
+fn deployment(cluster: &Cluster, name: &str, app: &str, tagged: &str, memory: &str) -> SystemObject {
     let labels = json!({"k8s-app": app});
     let on_system = json!({"key": "kubernetes.azure.com/mode", "operator": "In", "values": ["system"]});
+    let preferred = json!({"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
+        {"weight": 100, "preference": {"matchExpressions": [on_system]}},
+    ]}});
+    let affinity = if cluster.is_plain() { json!({}) } else { preferred };
+    let reference = image(cluster, &format!("{name}/"), tagged);
     let pod = json!({
         "priorityClassName": "system-node-critical",
         "nodeSelector": {"kubernetes.io/os": "linux"},
-        "affinity": {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [
-            {"weight": 100, "preference": {"matchExpressions": [on_system]}},
-        ]}},
+        "affinity": affinity,
         "tolerations": [{"key": "CriticalAddonsOnly", "operator": "Exists"}],
         "containers": [
-            {"name": name, "image": image(tagged), "resources": {"requests": {"cpu": "100m", "memory": memory}}},
+            {"name": name, "image": reference, "resources": {"requests": {"cpu": "100m", "memory": memory}}},
         ],
     });
     let template = json!({"metadata": {"labels": labels}, "spec": pod});
@@ -132,7 +140,8 @@ fn deployment(name: &str, app: &str, tagged: &str, memory: &str) -> SystemObject
 }
 
 /// It has the version of the control plane.
-fn kube_proxy(version: &str) -> SystemObject {
+fn kube_proxy(cluster: &Cluster) -> SystemObject {
+    let reference = image(cluster, "", &format!("kube-proxy:v{}", cluster.target_version));
     let labels = json!({"component": "kube-proxy", "tier": "node"});
     let pod = json!({
         "priorityClassName": "system-node-critical",
@@ -140,7 +149,7 @@ fn kube_proxy(version: &str) -> SystemObject {
         "nodeSelector": {"kubernetes.io/os": "linux"},
         "tolerations": [{"operator": "Exists"}],
         "containers": [{
-            "name": "kube-proxy", "image": image(&format!("kube-proxy:v{version}")),
+            "name": "kube-proxy", "image": reference,
             "resources": {"requests": {"cpu": format!("{KUBE_PROXY_MILLICORES}m")}},
         }],
     });

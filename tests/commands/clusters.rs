@@ -69,7 +69,7 @@ fn named_clusters_come_and_go_and_leave_nothing_behind() {
     for name in &names {
         assert_eq!(user.json(&format!("stack ls --context {name} -o json")), Value::Array(Vec::new()));
     }
-    assert!(user.refusal("cluster delete test0 tset1").contains("did you mean test1"));
+    assert!(user.refusal("cluster delete test0 tset1").contains("no cluster tset1; did you mean test1?"));
     for line in ["cluster stop nope", "logs nope", "stack ls --context nope", "chaos lost nope", "cluster list -g nope"]
     {
         assert!(!user.refusal(line).is_empty(), "{line}");

@@ -85,10 +85,13 @@ impl Clusters<'_> {
         let similar = closest(name, all.iter().map(ManagedCluster::name));
         let hint = match all.iter().find(|cluster| Some(cluster.name()) == similar) {
             Some(cluster) if cluster.name() == name => format!("; use `-g {}`", group_of(cluster.json())),
+            Some(cluster) if group_of(cluster.json()) == self.group => format!("; did you mean {}?", cluster.name()),
             Some(cluster) => format!("; did you mean {} in {}?", cluster.name(), group_of(cluster.json())),
             None => String::new(),
         };
-        bail!("there is no cluster {name} in the resource group {}{hint}", self.group)
+        let place =
+            if self.group == "default" { String::new() } else { format!(" in the resource group {}", self.group) };
+        bail!("there is no cluster {name}{place}{hint}")
     }
 
     /// The document of the cluster that the current context leads to; without such a context, of the only one. Without

@@ -187,7 +187,7 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
     let (feasible, rejected): (Vec<_>, Vec<_>) = explained.nodes.iter().partition(|node| node.total.is_some());
     if !feasible.is_empty() {
         println!(
-            "\n{} of {} nodes take it. Each score is weighted; the highest sum wins.",
+            "\n{} of {} nodes are feasible. Each score is weighted; the highest sum wins.",
             feasible.len(),
             explained.nodes.len()
         );
@@ -195,7 +195,7 @@ fn print(explained: &Explanation, limit: usize, colours: bool) {
         rest(feasible.len(), limit);
     }
     if !rejected.is_empty() {
-        println!("\n{} of {} nodes do not take it.", rejected.len(), explained.nodes.len());
+        println!("\n{} of {} nodes are not feasible.", rejected.len(), explained.nodes.len());
         println!("{}", refused(&rejected, limit));
         rest(rejected.len(), limit);
     }
@@ -248,7 +248,7 @@ fn scored(nodes: &[&NodeVerdict], limit: usize, own: Option<&str>, colours: bool
 /// Nodes that refuse, those with the same reasons together.
 fn refused(nodes: &[&NodeVerdict], limit: usize) -> Table {
     let mut table = table(false);
-    table.set_header(["NODES", "FILTER", "REASON", "WHICH"]);
+    table.set_header(["NODES", "FILTER", "REASON", "NAMES"]);
     let mut alike: BTreeMap<(&str, String), Vec<&str>> = BTreeMap::new();
     for node in nodes {
         let Some(rejected) = &node.rejected else { continue };

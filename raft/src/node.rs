@@ -35,6 +35,7 @@ use crate::{
     repair::refused,
     runtime::task::{self, Executor},
     stats::StatesSent,
+    storage::erasure,
     types::{Types, is_learner},
 };
 
@@ -612,9 +613,25 @@ impl Node {
     /// continue. A second call waits for the first one. Needs disk space for a second copy of the data, and the time to
     /// read and write it.
     ///
+    /// Once the history has been compacted, this also purges the log, which has the compacted values too. A member that
+    /// is down meanwhile may then need the whole state.
+    ///
     /// # Errors
     /// [`Error::Engine`] and [`Error::Storage`] if the disk fails, [`Error::Stopped`] if the node stops before.
     pub async fn defragment(&self) -> Result<(), Error> {
+        if self.reader().compacted_revision() > 0
+            && let Err(reason) = erasure::purge_log(&self.inner).await
+        {
+            tracing::warn!("compacted values stay in entries of the log until the next defragmentation: {reason}");
+        }
+        self.free_space().await
+    }
+
+    /// Like [`Node::defragment`], but the log keeps its entries for members that fall behind.
+    ///
+    /// # Errors
+    /// As [`Node::defragment`].
+    pub async fn free_space(&self) -> Result<(), Error> {
         // The log is purged first, so that less must be rewritten. Without a purge in time nothing is lost. With other
         // members a part of the log is retained for them, so only the flush is waited for.
         let upto = self.inner.handles.reader.applied().map(|applied| applied.index);

@@ -40,6 +40,11 @@ impl Defrag {
         rewritten.await.inspect_err(|error| tracing::error!("failed to defragment: {error}"))
     }
 
+    /// Lets the log continue in a new file.
+    pub(crate) async fn begin_log_file(&self) -> Result<(), Error> {
+        self.run(|_, log| log.disk().begin_file().map_err(Error::storage)).await
+    }
+
     /// Frees the space of history that the last compaction has dropped.
     pub(crate) async fn compacted(&self) -> Result<(), Error> {
         self.run(|state, _| Ok(state.free_compacted()?)).await

@@ -4,6 +4,7 @@ mod checkpoint;
 pub(crate) mod data_import;
 pub(crate) mod defrag;
 pub(crate) mod dir;
+pub(crate) mod erasure;
 mod files;
 #[cfg_attr(feature = "sim", path = "../sim/fs.rs")]
 pub(crate) mod fs;

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use kelson_engine::Command;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tempfile::TempDir;
@@ -450,6 +451,35 @@ async fn a_replaced_log_has_the_lost_vote_also_after_an_interrupted_repair() {
     assert!(codec::decode_vote(&vote.expect("a vote")).unwrap().leader_id.term >= term);
     cluster.start(3).await.unwrap();
     cluster.agree(31).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn no_log_has_a_compacted_value_after_a_defragmentation_and_an_absent_member_catches_up() {
+    let cluster = Cluster::empty(&MEMBERS).await;
+    cluster.agree(0).await;
+    cluster.stop(3).await.unwrap();
+    cluster.write(1, "kept", 1).await;
+    let node = cluster.node(1);
+    node.propose(put("kept/0", "replaced-secret")).await.unwrap();
+    cluster.write(1, "kept", 2).await;
+    node.propose(Command::Compact { revision: node.reader().revision() }).await.unwrap();
+    drop(node);
+
+    let has_secret = |id| {
+        let mut logs = files(&cluster.path(id).join("log"), "").into_iter().flat_map(fs::read);
+        logs.any(|raw| raw.windows(15).any(|part| part == b"replaced-secret"))
+    };
+    for id in [1, 2] {
+        let node = cluster.node(id);
+        node.read_barrier().await.unwrap();
+        node.free_space().await.unwrap();
+        assert!(has_secret(id), "member {id} keeps the entry for the others");
+        node.defragment().await.unwrap();
+        assert!(!has_secret(id), "member {id}");
+    }
+    cluster.start(3).await.unwrap();
+    cluster.agree(2).await;
     cluster.end().await;
 }
 

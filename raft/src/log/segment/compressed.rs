@@ -179,6 +179,20 @@ mod tests {
     }
 
     #[test]
+    fn a_defragmentation_that_copies_many_entries_reuses_no_file_with_purged_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = SegmentDisk::open(dir.path()).unwrap().with_fsync(false);
+        append(&disk, 1..20);
+        disk.write(&[LogChange::Purge { upto: 17 }], false).unwrap();
+        disk.compact().unwrap();
+        drop(disk);
+        let names = fs::names(dir.path()).unwrap();
+        let raw: Vec<u8> = names.iter().flat_map(|name| fs::read(dir.path().join(name)).unwrap()).collect();
+        let has = |index| raw.windows(32).any(|part| part == text(index, 32));
+        assert_eq!((1..20).filter(|index| has(*index)).collect::<Vec<u64>>(), [18, 19]);
+    }
+
+    #[test]
     fn a_log_that_compresses_marks_its_identity_for_earlier_releases() {
         let dir = tempfile::tempdir().unwrap();
         let disk = open(dir.path());

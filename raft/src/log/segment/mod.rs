@@ -38,6 +38,7 @@ use parking_lot::{Mutex, RwLock};
 use super::disk::{Disk, LogChange};
 use crate::codec::{self, COMPRESSED_LOG_VERSION};
 use crate::log::{disk::Meta, runs::Run};
+use crate::storage::dir::if_present;
 use crate::storage::fs::{self, File, is_linked};
 use crate::types::LogId;
 use compressed::EntryCompressor;
@@ -288,7 +289,7 @@ impl SegmentDisk {
             mark.advance(end, summary, self.fsync)?;
         }
         writer.failed = false;
-        self.recycle(writer, gone);
+        self.recycle(writer, gone, !fresh);
         if writer.preparation.is_none() && writer.end > writer.room / 2 {
             let zeros = writer.mean_frame < if is_linked(&writer.file) { LINKED_WITHOUT_ZEROS } else { WITHOUT_ZEROS };
             writer.preparation =
@@ -303,11 +304,9 @@ impl SegmentDisk {
     fn store_in_new_file(&self, writer: &mut Writer, changes: &[LogChange]) -> io::Result<()> {
         let bytes = changes.iter().map(weight).sum::<usize>().div_ceil(DATA) * SECTOR;
         self.check_space(bytes as u64).map_err(|e| self.failed(writer.number + 1, &e))?;
-        self.store(writer, changes, true)?;
-        match fs::remove_file(self.dir.join(SPARE)) {
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(self.failed(writer.number, &e)),
-            _ => Ok(()),
-        }
+        // First, because a large frame starts the preparation of the next file, which would take this one.
+        if_present(fs::remove_file(self.dir.join(SPARE))).map_err(|e| self.failed(writer.number, &e))?;
+        self.store(writer, changes, true)
     }
 
     /// Switches to the next file.
@@ -331,15 +330,15 @@ impl SegmentDisk {
         Ok(LogFile::new(&self.dir, number, writer.file.clone()))
     }
 
-    /// Keeps one of the removed files for reuse, if it has a suitable size and nothing else reads it.
-    fn recycle(&self, writer: &Writer, gone: Vec<LogFile>) {
+    /// With `may_reuse` it keeps one of the removed files, if that has a suitable size and nothing else reads it.
+    fn recycle(&self, writer: &Writer, gone: Vec<LogFile>, may_reuse: bool) {
         for LogFile { file, mut path, .. } in gone {
             // In this order, because a link is made before the clone of the path is dropped.
             let is_free = Arc::get_mut(&mut path).is_some() && !is_linked(&file);
             let size = file.metadata().map_or(0, |meta| meta.len());
             let fits = (next_size(writer.room)..=2 * LARGEST).contains(&size);
             let done = match Arc::try_unwrap(file) {
-                Ok(_) if fits && is_free => fs::rename(&path, self.dir.join(SPARE)),
+                Ok(_) if may_reuse && fits && is_free => fs::rename(&path, self.dir.join(SPARE)),
                 _ => fs::remove_file(&path),
             };
             if let Err(error) = done {

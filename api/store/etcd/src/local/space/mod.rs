@@ -197,7 +197,7 @@ impl Space {
         self.node.compaction_done().await?;
         if is_short && self.usage().is_high() {
             // A compaction leaves deleted values in files that are mostly in use.
-            self.node.defragment().await?;
+            self.node.free_space().await?;
         }
         tracing::info!(
             revision,

@@ -27,6 +27,12 @@ impl ValueTable {
         self.0.as_deref().unwrap_or_default()
     }
 
+    /// The offset and the stored length in bytes of each dictionary that the values need.
+    pub fn dictionaries(&self) -> impl Iterator<Item = (u64, usize)> {
+        let blocks = self.values().iter().filter_map(|value| value.dictionary());
+        blocks.map(|block| (block.offset, block.stored_length as usize))
+    }
+
     /// Bytes of the stored record before the first byte of the original one.
     pub fn prefix_length(&self) -> u64 {
         if self.0.is_some() { MAGIC.len() as u64 } else { 0 }

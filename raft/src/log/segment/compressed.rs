@@ -93,20 +93,25 @@ impl Values<'_> {
     }
 }
 
+/// Returns the [copy](super::copies) of the dictionary at an offset and with a length.
+pub(super) type ReadCopy<'a> = &'a dyn Fn(u64, usize) -> Option<Vec<u8>>;
+
 /// The original form of the record that follows `at` bytes of data in a file with the sectors `raw`. `None` if one of
-/// its dictionaries is damaged, which can be in any earlier frame of the file.
-pub(super) fn expand_in(raw: &[u8], at: u64, record: Bytes) -> Option<Bytes> {
+/// its dictionaries, which can be in any earlier frame of the file, is damaged and has no copy.
+pub(super) fn expand_in(raw: &[u8], copy: ReadCopy, at: u64, record: Bytes) -> Option<Bytes> {
     let read = |at: u64, length: usize| {
         frame::data(raw, at as usize, length).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))
     };
-    Expander::default().expand(record, 0, at, &read).ok()
+    let read_copy = |at: u64, length: usize| copy(at, length).map_or_else(|| read(at, length), Ok);
+    let mut expander = Expander::default();
+    expander.expand(record.clone(), 0, at, &read).or_else(|_| expander.expand(record, 0, at, &read_copy)).ok()
 }
 
 #[cfg(test)]
 mod tests {
     use kelson_engine::command::Put;
 
-    use super::{super::*, *};
+    use super::{super::recovery::numbers_with, super::*, *};
     use crate::types::{LeaderId, LogEntry, LogId};
 
     const VALUE_BYTES: usize = 4000;
@@ -176,6 +181,40 @@ mod tests {
         disk.compact().unwrap();
         assert!(!has_secret() && (disk.shared.read().index.place(19).unwrap().length as usize) < VALUE_BYTES / 5);
         check(&disk, 2..20);
+    }
+
+    #[test]
+    fn damage_to_a_purged_dictionary_costs_no_live_entry() {
+        // The live entries are written before the purge, or after it.
+        for (before, after) in [(1..6, 6..6), (1..3, 3..6)] {
+            let dir = tempfile::tempdir().unwrap();
+            let disk = open(dir.path());
+            // A file changes when the uncompressed entries would not fit. The third one has room for several.
+            for _ in 0..2 {
+                let filler = Bytes::from(vec![0; FIRST as usize]).into();
+                disk.write(&[LogChange::Put { index: 0, record: filler }], true).unwrap();
+            }
+            append(&disk, before);
+            disk.write(&[LogChange::Purge { upto: 2 }], false).unwrap();
+            append(&disk, after);
+
+            let (dictionary, last) = {
+                let last = disk.shared.read().index.place(5).unwrap();
+                let (at, _) = last.values.dictionaries().next().unwrap();
+                assert!(at < disk.shared.read().index.place(3).unwrap().at);
+                (at, last)
+            };
+            let file = spare::open(&dir.path().join(spare::file_name(last.file))).unwrap();
+            file.write_all_at(&[7; SECTOR], frame::offset(dictionary).next_multiple_of(SECTOR as u64)).unwrap();
+            check(&disk, 3..6);
+            let remains = LogRemains::read(dir.path(), None).unwrap();
+            let found: Vec<_> = remains.runs.iter().flatten().map(|entry| entry.record.clone()).collect();
+            assert!((3..6).all(|index| found.contains(&entry(index).to_bytes())));
+
+            disk.write(&[LogChange::Purge { upto: 5 }], false).unwrap();
+            disk.compact().unwrap();
+            assert!(numbers_with(dir.path(), ".dict").unwrap().is_empty());
+        }
     }
 
     #[test]

@@ -12,7 +12,8 @@ use kelson_engine::backend::remedy::Cause;
 use openraft::LogIdOptionExt;
 
 use super::{
-    compressed,
+    compressed::{self, ReadCopy},
+    copies,
     end_mark::Mark,
     frame::{self, DATA, Found, Frame, HEAD, SECTOR},
     record::{self, Read},
@@ -81,7 +82,8 @@ impl LogRemains {
         let mut last_file = 0;
         for number in numbers(dir)? {
             let before = remains.frames;
-            remains.read_file(&read_sectors(&dir.join(spare::file_name(number)))?, 0);
+            let raw = read_sectors(&dir.join(spare::file_name(number)))?;
+            remains.read_file(&raw, &|at, length| copies::read(dir, number, at, length), 0);
             if remains.frames > before {
                 last_file = number;
             }
@@ -98,7 +100,7 @@ impl LogRemains {
     #[cfg(feature = "sim")]
     pub(crate) fn of_file(raw: &[u8], at: usize) -> LogRemains {
         let mut remains = LogRemains::default();
-        remains.read_file(raw, at);
+        remains.read_file(raw, &|_, _| None, at);
         remains
     }
 
@@ -194,12 +196,13 @@ impl LogRemains {
 
     fn read_set_aside(&mut self, dir: &Path) -> io::Result<()> {
         for number in numbers_with(dir, spare::SET_ASIDE)? {
-            self.read_file(&read_sectors(&dir.join(spare::set_aside_name(number)))?, 0);
+            let raw = read_sectors(&dir.join(spare::set_aside_name(number)))?;
+            self.read_file(&raw, &|at, length| copies::read(dir, number, at, length), 0);
         }
         Ok(())
     }
 
-    fn read_file(&mut self, raw: &[u8], mut at: usize) {
+    fn read_file(&mut self, raw: &[u8], copy: ReadCopy, mut at: usize) {
         // Whether the next frame must begin at `at`, if the file has another one.
         let mut is_expected = true;
         while at < raw.len() {
@@ -213,7 +216,8 @@ impl LogRemains {
                     (self.damaged_frame, self.is_run_open) = (number - 1, false);
                 }
                 (self.frames, self.has_damaged_end, self.is_torn) = (number, false, false);
-                self.has_other_format |= self.read_frame(raw, at / SECTOR * DATA + HEAD, &Bytes::from(body)).is_err();
+                let start = at / SECTOR * DATA + HEAD;
+                self.has_other_format |= self.read_frame(raw, copy, start, &Bytes::from(body)).is_err();
                 is_expected = true;
                 at += size;
                 continue;
@@ -229,10 +233,10 @@ impl LogRemains {
     }
 
     /// `body` follows `start` bytes of data in the file `raw`.
-    fn read_frame(&mut self, raw: &[u8], start: usize, body: &Bytes) -> Result<(), String> {
+    fn read_frame(&mut self, raw: &[u8], copy: ReadCopy, start: usize, body: &Bytes) -> Result<(), String> {
         record::decode(body, &mut |change| match change {
             Read::Put { at, length, .. } => {
-                match compressed::expand_in(raw, (start + at) as u64, body.slice(at..at + length))
+                match compressed::expand_in(raw, copy, (start + at) as u64, body.slice(at..at + length))
                     .map(StoredEntry::decode)
                 {
                     Some(Some(entry)) => self.add(entry),

@@ -9,6 +9,7 @@
 //! into the page cache ([`read_back`]).
 
 mod compressed;
+mod copies;
 mod damaged;
 mod direct;
 mod end_mark;
@@ -42,6 +43,7 @@ use crate::storage::dir::if_present;
 use crate::storage::fs::{self, File, is_linked};
 use crate::types::LogId;
 use compressed::EntryCompressor;
+use copies::DictionaryCopies;
 use direct::{DirectFile, DirectWrite};
 use end_mark::{EndMark, LogEnd, Summary};
 use frame::{DATA, Frame, SECTOR};
@@ -113,6 +115,7 @@ struct Writer {
     next: u64,
     frame: Frame,
     compressor: EntryCompressor,
+    copies: DictionaryCopies,
     /// Moving average of the sizes of frames, in bytes.
     mean_frame: u64,
     /// Changes that wait for the next frame. Each replaces an earlier one of its kind.
@@ -165,6 +168,7 @@ impl SegmentDisk {
             next: frames + 1,
             frame: Frame::default(),
             compressor: EntryCompressor::default(),
+            copies: DictionaryCopies::default(),
             mean_frame: 0,
             pending: Vec::new(),
             preparation: None,
@@ -275,6 +279,7 @@ impl SegmentDisk {
         writer.length = writer.length.max(writer.end);
         let end = LogEnd { frames: writer.next, file: writer.number, length: writer.length };
         writer.next += 1;
+        let added = places.len();
         let (gone, summary) = {
             let mut shared = self.shared.write();
             shared.end = end;
@@ -290,6 +295,7 @@ impl SegmentDisk {
         }
         writer.failed = false;
         self.recycle(writer, gone, !fresh);
+        self.copy_dictionaries(writer, added);
         if writer.preparation.is_none() && writer.end > writer.room / 2 {
             let zeros = writer.mean_frame < if is_linked(&writer.file) { LINKED_WITHOUT_ZEROS } else { WITHOUT_ZEROS };
             writer.preparation =
@@ -298,6 +304,13 @@ impl SegmentDisk {
             writer.preparation.iter_mut().for_each(Preallocation::hurry);
         }
         Ok(())
+    }
+
+    /// The log is complete without the copies, so a failure does not end it.
+    fn copy_dictionaries(&self, writer: &mut Writer, added: usize) {
+        if let Err(error) = writer.copies.update(&self.dir, &self.shared.read(), added) {
+            tracing::warn!("log {}: a dictionary has no second copy: {error}", self.dir.display());
+        }
     }
 
     /// Writes one frame to a new, small file, and leaves no file for reuse.
@@ -332,7 +345,7 @@ impl SegmentDisk {
 
     /// With `may_reuse` it keeps one of the removed files, if that has a suitable size and nothing else reads it.
     fn recycle(&self, writer: &Writer, gone: Vec<LogFile>, may_reuse: bool) {
-        for LogFile { file, mut path, .. } in gone {
+        for LogFile { number, file, mut path } in gone {
             // In this order, because a link is made before the clone of the path is dropped.
             let is_free = Arc::get_mut(&mut path).is_some() && !is_linked(&file);
             let size = file.metadata().map_or(0, |meta| meta.len());
@@ -341,7 +354,7 @@ impl SegmentDisk {
                 Ok(_) if may_reuse && fits && is_free => fs::rename(&path, self.dir.join(SPARE)),
                 _ => fs::remove_file(&path),
             };
-            if let Err(error) = done {
+            if let Err(error) = done.and(copies::remove(&self.dir, number)) {
                 // The next start ignores the file.
                 tracing::warn!("log {}: {error}", path.display());
             }
@@ -459,6 +472,8 @@ impl Disk for SegmentDisk {
             writer.pending.retain(|old| !supersedes(change, old));
             writer.pending.push(change.clone());
         }
+        drop(shared);
+        self.copy_dictionaries(writer, 0);
         Ok(())
     }
 
@@ -490,7 +505,12 @@ impl Disk for SegmentDisk {
         let read = |(index, place, file): (u64, RecordLocation, Arc<File>)| {
             let read = |at, length| read_data(&file, at, length);
             let stored = read(place.at, place.length as usize);
-            let record = stored.and_then(|stored| expander.expand(stored.into(), place.file, place.at, &read));
+            let read_copy =
+                |at, length| copies::read(&self.dir, place.file, at, length).map_or_else(|| read(at, length), Ok);
+            let record = stored.map(Bytes::from).and_then(|stored| {
+                let expanded = expander.expand(stored.clone(), place.file, place.at, &read);
+                expanded.or_else(|_| expander.expand(stored, place.file, place.at, &read_copy))
+            });
             let unreadable = |error: io::Error| match Cause::of_read(&error) {
                 Cause::Damage => io::Error::new(io::ErrorKind::InvalidData, error),
                 _ => error,

@@ -188,6 +188,11 @@ impl Index {
         self.places.get(usize::try_from(index.checked_sub(self.first)?).ok()?).cloned()
     }
 
+    /// The locations of all entries, oldest first.
+    pub(super) fn places(&self) -> &VecDeque<RecordLocation> {
+        &self.places
+    }
+
     /// Number of the oldest file with an entry; `None` without entries.
     pub(super) fn oldest_file(&self) -> Option<u64> {
         self.places.front().map(|place| place.file)

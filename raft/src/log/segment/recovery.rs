@@ -17,7 +17,7 @@ use kelson_engine::{
 };
 
 use super::{
-    LogFile, SegmentDisk, Shared,
+    LogFile, SegmentDisk, Shared, copies,
     end_mark::{EndMark, LogEnd, Summary},
     frame::{self, DATA, Found, HEAD, SECTOR},
     record::{self, Index, Read, RecordLocation},
@@ -71,12 +71,14 @@ pub fn remove_log(dir: &Path) -> io::Result<()> {
     };
     spare::clean(dir);
     remove_set_aside(dir)?;
-    numbers.into_iter().try_for_each(|number| fs::remove_file(dir.join(spare::file_name(number))))
+    numbers.into_iter().try_for_each(|number| fs::remove_file(dir.join(spare::file_name(number))))?;
+    copies::remove_unused(dir)
 }
 
 pub(super) fn remove_set_aside(dir: &Path) -> io::Result<()> {
     let numbers = numbers_with(dir, spare::SET_ASIDE)?;
-    numbers.into_iter().try_for_each(|number| fs::remove_file(dir.join(spare::set_aside_name(number))))
+    numbers.into_iter().try_for_each(|number| fs::remove_file(dir.join(spare::set_aside_name(number))))?;
+    copies::remove_unused(dir)
 }
 
 pub(super) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
@@ -215,6 +217,7 @@ impl InspectedLog {
                 fs::remove_file(path)?;
             }
         }
+        copies::remove_unused(dir)?;
         Ok(mark)
     }
 }

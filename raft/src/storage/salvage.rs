@@ -31,9 +31,8 @@ pub fn salvage(path: &Path, log_dir: Option<&Path>, scratch: &Path, bump: i64) -
     let mark = Mark::read(&dir.log_end()).ok().flatten();
     let is_log_found = has_log(&log_dir);
     let log = match is_log_found {
-        true => {
-            LogRemains::read(&log_dir, mark).map_err(|error| unusable(format!("{}: {error}", log_dir.display())))?
-        }
+        true => LogRemains::read_with_purged(&log_dir, mark)
+            .map_err(|error| unusable(format!("{}: {error}", log_dir.display())))?,
         false if dir.newest_state().exists() => LogRemains::default(),
         false => return Err(unusable("it has neither the state nor the log of a member".to_owned())),
     };

@@ -40,8 +40,7 @@ const UNREADABLE: u8 = 0xff;
 /// The intact frames of a log.
 #[derive(Debug, Default)]
 pub(crate) struct LogRemains {
-    /// Oldest first, including purged entries that are still in a file. A damaged frame ends a run: it may have
-    /// replaced any of its entries.
+    /// Oldest first. A damaged frame ends a run: it may have replaced any of its entries.
     pub(crate) runs: Vec<Run>,
     /// The last purged entry. The state has had it.
     pub(crate) purged: Option<LogId>,
@@ -65,20 +64,37 @@ pub(crate) struct LogRemains {
     has_damaged_end: bool,
     /// Whether a part of a frame follows it.
     is_torn: bool,
+    /// Number of the last frame in the files that are set aside.
+    set_aside_frames: u64,
+    /// Whether `runs` lacks the entries before the last purged one.
+    drops_purged: bool,
 }
 
 /// The intact entries of the files that a repair has set aside.
 pub(super) fn read_set_aside(dir: &Path) -> io::Result<Vec<Run>> {
-    let mut remains = LogRemains::default();
-    remains.read_set_aside(dir)?;
-    Ok(remains.runs)
+    Ok(LogRemains::of_set_aside(dir, true)?.runs)
 }
 
 impl LogRemains {
     /// Reads all files, and changes none. The entries take as much memory as they have bytes without compression.
+    #[cfg(feature = "rocksdb")]
+    pub(crate) fn read_with_purged(dir: &Path, mark: Option<Mark>) -> io::Result<LogRemains> {
+        LogRemains::read_files(dir, mark, false)
+    }
+
+    /// Reads the entries that a repair can need, and changes no file. The purged ones of a single compressed file could
+    /// take more memory than the machine has.
     pub(crate) fn read(dir: &Path, mark: Option<Mark>) -> io::Result<LogRemains> {
-        let mut remains = LogRemains::default();
-        remains.read_set_aside(dir)?;
+        LogRemains::read_files(dir, mark, true)
+    }
+
+    fn read_files(dir: &Path, mark: Option<Mark>, drops_purged: bool) -> io::Result<LogRemains> {
+        // Files that are set aside say nothing about the present promises. A later log can even have lower frame
+        // numbers, if an earlier release has written it.
+        let LogRemains { runs, purged, identity, committed, frames: set_aside_frames, .. } =
+            LogRemains::of_set_aside(dir, drops_purged)?;
+        let mut remains =
+            LogRemains { runs, purged, identity, committed, set_aside_frames, drops_purged, ..LogRemains::default() };
         let mut last_file = 0;
         for number in numbers(dir)? {
             let before = remains.frames;
@@ -154,7 +170,7 @@ impl LogRemains {
         let newest = numbers(dir)?.last().map_or(end.file, |last| end.file.max(*last));
         let mut frame = Frame::default();
         // The gap in the frames ends the last run of the old files.
-        frame.begin(end.frames.max(self.frames) + 2);
+        frame.begin(end.frames.max(self.frames).max(self.set_aside_frames) + 2);
         for change in changes {
             super::push(&mut frame, change)?;
         }
@@ -194,12 +210,13 @@ impl LogRemains {
         }
     }
 
-    fn read_set_aside(&mut self, dir: &Path) -> io::Result<()> {
+    fn of_set_aside(dir: &Path, drops_purged: bool) -> io::Result<LogRemains> {
+        let mut remains = LogRemains { drops_purged, ..LogRemains::default() };
         for number in numbers_with(dir, spare::SET_ASIDE)? {
             let raw = read_sectors(&dir.join(spare::set_aside_name(number)))?;
-            self.read_file(&raw, &|at, length| copies::read(dir, number, at, length), 0);
+            remains.read_file(&raw, &|at, length| copies::read(dir, number, at, length), 0);
         }
-        Ok(())
+        Ok(remains)
     }
 
     fn read_file(&mut self, raw: &[u8], copy: ReadCopy, mut at: usize) {
@@ -279,7 +296,13 @@ impl LogRemains {
                 self.has_other_format |= self.vote.is_none();
             }
             Meta::Committed => self.committed.extend(id().map(|id| (id.leader_id, id.index))),
-            Meta::Purged => self.purged = self.purged.max(id()),
+            Meta::Purged => {
+                self.purged = self.purged.max(id());
+                let Some(purged) = self.purged.filter(|_| self.drops_purged) else { return };
+                for run in &mut self.runs {
+                    run.drain(..run.partition_point(|entry| entry.id.index < purged.index));
+                }
+            }
             Meta::Lost => self.lost = id(),
         }
     }
@@ -304,4 +327,59 @@ fn read_sectors(path: &Path) -> io::Result<Vec<u8>> {
         }
     }
     Ok(raw)
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::EntryPayload;
+
+    use super::*;
+    use crate::{
+        log::{disk::Disk, segment::SegmentDisk},
+        types::LogEntry,
+    };
+
+    fn id(term: u64, index: u64) -> LogId {
+        LogId::new(LeaderId { term, node_id: 1 }, index)
+    }
+
+    fn put(log_id: LogId) -> LogChange {
+        let record = codec::entry_record(&LogEntry { log_id, payload: EntryPayload::Blank });
+        LogChange::Put { index: log_id.index, record }
+    }
+
+    fn write(dir: &Path, term: u64, indexes: std::ops::Range<u64>) -> SegmentDisk {
+        let disk = SegmentDisk::open(dir).unwrap().with_fsync(false);
+        let vote = LogChange::Meta { name: Meta::Vote, record: codec::encode_vote(&LocalVote::new(term, 1)) };
+        disk.write(&[vote], true).unwrap();
+        indexes.for_each(|index| disk.write(&[put(id(term, index))], true).unwrap());
+        disk
+    }
+
+    /// Release 0.3.0 replaces a log that has lost entries by one that begins with frame 1, and keeps these files.
+    #[test]
+    fn files_that_were_set_aside_before_a_downgrade_hide_no_later_vote_or_entry() {
+        let dir = tempfile::tempdir().unwrap();
+        drop(write(dir.path(), 1, 0..8));
+        fs::rename(dir.path().join(spare::file_name(1)), dir.path().join(spare::set_aside_name(1))).unwrap();
+        let later = tempfile::tempdir().unwrap();
+        drop(write(later.path(), 2, 8..10));
+        fs::copy(later.path().join(spare::file_name(1)), dir.path().join(spare::file_name(3))).unwrap();
+
+        let remains = LogRemains::read(dir.path(), None).unwrap();
+        assert_eq!(remains.promises(), Some((Some(LocalVote::new(2, 1)), Some(id(2, 9)))));
+        assert_eq!(remains.runs.iter().flatten().count(), 10);
+    }
+
+    #[test]
+    fn a_repair_keeps_no_purged_entries_in_memory() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = write(dir.path(), 1, 0..8);
+        let purged = LogChange::Meta { name: Meta::Purged, record: codec::encode_log_id(&id(1, 5)) };
+        disk.write(&[LogChange::Purge { upto: 5 }, purged, put(id(1, 8))], true).unwrap();
+
+        let remains = LogRemains::read(dir.path(), None).unwrap();
+        assert_eq!(remains.runs.iter().flatten().map(|entry| entry.id.index).collect::<Vec<_>>(), [5, 6, 7, 8]);
+        assert_eq!(remains.after(Some(id(1, 5))).len(), 3);
+    }
 }

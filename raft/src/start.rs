@@ -395,8 +395,8 @@ fn timing(config: &Config) -> Timing {
 /// Adapts the log to the state: see [`log::follow`] and [`log::isolate`].
 fn adapt_log(config: &Config, parts: &NodeStorage, engine: &Engine) -> Result<(), Error> {
     let applied = engine.applied().map(log_id);
-    if let (true, Some(applied)) = (parts.received, applied) {
-        log::follow(&*parts.disk, applied).map_err(Error::storage)?;
+    if parts.received {
+        applied.map_or(Ok(()), |applied| log::follow(&*parts.disk, applied)).map_err(Error::storage)?;
         parts.dir.as_ref().map_or(Ok(()), DataDir::finish_received)?;
     }
     if let Some(applied) = applied {

@@ -77,6 +77,16 @@ pub(super) enum LogCondition {
     LacksVote,
 }
 
+/// What the state still has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StateCondition {
+    /// It reaches the start of the log.
+    Sound,
+    Lost,
+    /// It is lost, no member has supplied one, and the log has never been purged.
+    OnlyInLog,
+}
+
 /// The next step of a repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -84,20 +94,24 @@ pub(super) enum Step {
     /// Takes the highest vote and the last entry of all other voters.
     AskVoters,
     FetchState,
+    /// Replaces the state by an empty one, to which the start applies the whole log.
+    ReplayLog,
     /// Writes a new log with what is left, and starts. If entries are lost, the member abstains.
     RewriteLog,
     /// Refuses the start, and changes no file.
     Stop,
 }
 
-pub(super) fn next_step(log: LogCondition, has_state: bool, others: Others) -> Step {
-    match (log, has_state, others) {
-        (LogCondition::Sound, true, _) => Step::Start,
-        (LogCondition::Complete, true, _) => Step::RewriteLog,
-        (LogCondition::Sound, false, Others::Learners) => Step::FetchState,
+pub(super) fn next_step(log: LogCondition, state: StateCondition, others: Others) -> Step {
+    use StateCondition::{Lost, OnlyInLog, Sound};
+    match (log, state, others) {
+        (LogCondition::Sound, Sound, _) => Step::Start,
+        (LogCondition::Complete, Sound, _) => Step::RewriteLog,
+        (LogCondition::Sound, OnlyInLog, _) => Step::ReplayLog,
+        (LogCondition::Sound, Lost, Others::Learners) => Step::FetchState,
         (_, _, Others::None | Others::Learners) => Step::Stop,
         (LogCondition::LacksVote, _, Others::Voters) => Step::AskVoters,
-        (_, false, Others::Voters) => Step::FetchState,
-        (LogCondition::LacksEntries, true, Others::Voters) => Step::RewriteLog,
+        (_, Lost | OnlyInLog, Others::Voters) => Step::FetchState,
+        (LogCondition::LacksEntries, Sound, Others::Voters) => Step::RewriteLog,
     }
 }

@@ -5,9 +5,10 @@
 //!
 //! 1. A member forgets no vote. If it may have lost an entry that it has acknowledged, it helps to elect no leader that
 //!    lacks it. A sole voter does not start then: its learners may lack committed entries.
-//! 2. A damaged state stays until the new one is complete and on stable storage. The new one reaches the log's start.
-//!    The files of a log that has lost entries stay until it has them again.
-//! 3. No node starts with data that has failed its checks, and none with an empty state in place of it.
+//! 2. A damaged state stays until the new one is complete and on stable storage. The new one reaches the log's start,
+//!    so it is empty only if the log is sound and was never purged. The files of a log that has lost entries stay until
+//!    it has them again.
+//! 3. No node starts with data that has failed its checks.
 //! 4. A member without others keeps its state. Its log loses only entries that the flushed state has.
 //!
 //! | module | content |

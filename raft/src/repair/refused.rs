@@ -11,7 +11,7 @@ use kelson_engine::{
 use tokio::time::Instant;
 
 use super::{
-    decision::{Damage, LogCondition, Others, Refusal, Step, next_step},
+    decision::{Damage, LogCondition, Others, Refusal, StateCondition, Step, next_step},
     peer_list::PeerList,
     sources::{Requirement, SOLE_VOTER, Sources, commits_alone},
 };
@@ -26,13 +26,14 @@ use crate::{
         segment::{LogRemains, Mark},
     },
     node::Inner,
-    peer::{DirStaging, Receiving},
+    peer::{DirStaging, Receiving, Staging},
     runtime::task::blocking,
     start::on_own_thread,
     state::applied::{log_id, membership},
     storage::{
         NodeStorage,
         dir::{self, DataDir},
+        fs,
         state_files::StateFiles,
     },
     types::{LocalVote, LogId},
@@ -88,6 +89,7 @@ pub(crate) async fn repair(config: &Config, Refusal { error, damage }: Refusal) 
     tracing::error!("the member repairs its data: {cause}");
     #[cfg(feature = "sim")]
     crate::sim::repairs(cause);
+    let deleted_mark = Some(survey.dir.log_end()).filter(|mark| survey.log.is_some() && !fs::exists(mark));
     survey.repair(config, PATIENCE).await.map_err(|reason| {
         // A failure of this member's own disk has its remedy already.
         let advice = match &reason[..] {
@@ -99,7 +101,10 @@ pub(crate) async fn repair(config: &Config, Refusal { error, damage }: Refusal) 
                 remedy::REPLACE
             ),
         };
-        Error::Storage(format!("{cause}. It cannot be repaired now: {reason}{advice}"))
+        let otherwise = deleted_mark.map_or_else(String::new, |mark| {
+            format!(". If you have only deleted {}, create it again as an empty file", mark.display())
+        });
+        Error::Storage(format!("{cause}. It cannot be repaired now: {reason}{advice}{otherwise}"))
     })
 }
 
@@ -110,8 +115,7 @@ struct Survey {
     list: Option<PeerList>,
     /// `None` if the log is sound.
     log: Option<DamagedLog>,
-    /// Whether the state is sound, and reaches the start of the log.
-    has_state: bool,
+    state: StateCondition,
     applied: Option<LogId>,
     /// What another state must have.
     requirement: Requirement,
@@ -139,7 +143,7 @@ impl Survey {
             list: PeerList::read(path),
             dir,
             log: None,
-            has_state: false,
+            state: StateCondition::Lost,
             applied: None,
             requirement: Requirement::default(),
         };
@@ -180,7 +184,9 @@ impl Survey {
         match self.examine_state() {
             Ok(engine) => {
                 self.applied = engine.applied().map(log_id);
-                self.has_state = self.applied >= remains.purged;
+                if self.applied >= remains.purged {
+                    self.state = StateCondition::Sound;
+                }
                 self.list = self.list.take().or_else(|| {
                     let snapshot = engine.imported().ok()?.unwrap_or(0);
                     Some(PeerList { identity: owner, snapshot, membership: membership(&engine).ok()? })
@@ -191,7 +197,8 @@ impl Survey {
             Err(_) => return None,
         }
         self.requirement = Requirement { applied: remains.purged, committed: self.applied };
-        let promises = remains.promises();
+        // Without the mark, the intact frames may be only the beginning of the log.
+        let promises = remains.promises().filter(|_| self.list.is_none() || fs::exists(self.dir.log_end()));
         #[cfg(feature = "sim")]
         let promises = promises.filter(|_| !crate::sim::planted(crate::sim::Bug::DamagedLogWaits));
         self.log = Some(DamagedLog { dir, remains, identity, promises });
@@ -219,7 +226,7 @@ impl Survey {
             Some(log) if log.all_entries(self.applied).is_some() => LogCondition::Complete,
             Some(_) => LogCondition::LacksEntries,
         };
-        next_step(log, self.has_state, self.others())
+        next_step(log, self.state, self.others())
     }
 
     /// Repeats the steps that need other members for `patience`. The error is that of the last attempt.
@@ -231,18 +238,29 @@ impl Survey {
             let outcome = match (self.next_step(), &mut sources) {
                 (Step::Start, _) => return Ok(()),
                 (Step::RewriteLog, _) => break,
+                (Step::ReplayLog, _) => return self.clear_state().await.map_err(|error| error.to_string()),
                 (Step::AskVoters, Some(sources)) => self.ask_voters(sources).await,
                 (Step::FetchState, Some(sources)) => self.fetch_state(sources).await,
                 (Step::Stop, _) | (_, None) => return Err(SOLE_VOTER.to_owned()),
             };
             match outcome {
                 Ok(()) => {}
+                // No member supplies a state, but the log is sound and has never been purged.
+                Err(reason) if self.log.is_none() && self.requirement.applied.is_none() => {
+                    tracing::warn!("no state has come from another member: {reason}");
+                    self.state = StateCondition::OnlyInLog;
+                }
                 Err(reason) if Instant::now() >= deadline => return Err(reason),
                 Err(_) => tokio::time::sleep(PAUSE).await,
             }
         }
         // After a crash before this step the log is refused again, and the repair is repeated.
-        let rewritten = blocking(move || self.log.as_ref().map_or(Ok(()), |log| log.rewrite(self.applied))).await;
+        let rewrite = move || {
+            self.log.as_ref().map_or(Ok(()), |log| log.rewrite(self.applied))?;
+            // An empty mark is not a deleted one. The start fills it.
+            fs::OpenOptions::new().write(true).create(true).truncate(false).open(self.dir.log_end()).map(drop)
+        };
+        let rewritten = blocking(rewrite).await;
         rewritten.flatten().map_err(|error| Cause::of(&error).explain(format!("a new log cannot be written: {error}")))
     }
 
@@ -256,17 +274,28 @@ impl Survey {
         Ok(())
     }
 
+    fn staging(&self) -> Result<DirStaging, Error> {
+        Ok(DirStaging { path: self.dir.path().to_owned(), files: StateFiles::from_environment()? })
+    }
+
+    async fn clear_state(&self) -> Result<(), Error> {
+        let staging = self.staging()?;
+        blocking(move || staging.keep(staging.begin()?)).await.map_err(Error::storage)??;
+        tracing::info!("the damaged state is built again from the log");
+        count_repair(Repair::State);
+        Ok(())
+    }
+
     async fn fetch_state(&mut self, sources: &mut Sources) -> Result<(), String> {
         let round = sources.ask().await;
         let source = sources.choose(round, self.requirement)?;
         let applied = source.applied;
-        let files = StateFiles::from_environment().map_err(|error| error.to_string())?;
-        let staging = Arc::new(DirStaging { path: self.dir.path().to_owned(), files });
+        let staging = Arc::new(self.staging().map_err(|error| error.to_string())?);
         sources.fetch(source, staging, &Receiving::default()).await?;
         tracing::info!("the damaged state is replaced by that of another member");
         count_repair(Repair::State);
         // The state may be newer than its offer. The start adapts the log to it.
-        (self.has_state, self.applied) = (true, Some(applied));
+        (self.state, self.applied) = (StateCondition::Sound, Some(applied));
         Ok(())
     }
 }

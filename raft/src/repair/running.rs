@@ -77,7 +77,8 @@ impl StateRepair {
     pub(crate) async fn run(self) {
         let mut metrics = self.server.handles.raft.server_metrics();
         // A mark that has outlasted the start is of a repair that no member could help with.
-        let mut is_damaged = dir::is_marked_damaged(&self.path);
+        let was_marked = dir::is_marked_damaged(&self.path);
+        let mut is_damaged = was_marked;
         while !is_damaged {
             sole_member::wait_for_others(&mut metrics).await;
             next_round(CHECK_INTERVAL).await;
@@ -89,6 +90,11 @@ impl StateRepair {
         let mut pause = FIRST_PAUSE;
         while let Err(reason) = self.fetch(&mut sources).await {
             tracing::warn!("the damaged state is not replaced yet: {reason}");
+            // If the mark has outlasted a start, that has failed to apply the log, and another one would fail too.
+            if !was_marked && self.has_whole_log().await {
+                tracing::info!("the member starts again to build its state from the log");
+                return self.server.handles.transport.end(Error::Replaced);
+            }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(LONGEST_PAUSE);
             sole_member::wait_for_others(&mut metrics).await;
@@ -190,6 +196,12 @@ impl StateRepair {
     async fn has_damaged_log(&self) -> bool {
         let disk = self.server.handles.log.disk();
         matches!(blocking(move || disk.verify(&mut |_| true)).await, Ok(Ok(Some(_))))
+    }
+
+    /// Whether the log has every entry from the first one on.
+    async fn has_whole_log(&self) -> bool {
+        let is_unpurged = matches!(log::purged(&*self.server.handles.log.disk()), Ok(None));
+        is_unpurged && !self.has_damaged_log().await
     }
 
     /// Lets the next start fetch a state first. It may not read the damaged part itself.

@@ -51,8 +51,10 @@ impl DataDir {
         let Some(log) = SegmentDisk::inspect(&path).map_err(Refusal::of_log)? else { return Ok(None) };
         let loss = match Mark::read(&self.log_end()).map_err(Error::storage)? {
             Some(mark) => log.loss(mark.end),
-            // Without the mark, a damaged write that others rely on looks like an interrupted one.
-            None => (log.is_torn() && fs::exists(self.path().join(PEERS))).then_some(Loss::LastFrame),
+            None if !fs::exists(self.path().join(PEERS)) => None,
+            // Other members rely on this log, and only the mark tells an interrupted write from a damaged one.
+            None if log.is_torn() => Some(Loss::LastFrame),
+            None => (!fs::exists(self.log_end())).then_some(Loss::Unknown),
         };
         let what = match loss {
             None => return Ok(Some(log)),
@@ -60,6 +62,7 @@ impl DataDir {
             Some(Loss::LastFrame) if crate::sim::planted(crate::sim::Bug::LostFrameIsDropped) => return Ok(Some(log)),
             Some(Loss::LastFrame) => "has lost its last write",
             Some(Loss::Cut) => "was cut",
+            Some(Loss::Unknown) => "lacks the mark of its end",
         };
         let lost = format!("log {} {what}: acknowledged writes may be lost", path.display());
         // Without syncs a power failure cuts the log. A forced new cluster takes whatever is left.

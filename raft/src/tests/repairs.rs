@@ -361,6 +361,62 @@ async fn members_that_have_all_lost_different_entries_complete_each_other() {
 }
 
 #[tokio::test]
+async fn members_whose_states_are_all_damaged_apply_their_whole_logs_again() {
+    let cluster = Cluster::empty(&MEMBERS).await;
+    cluster.write(1, "old", 3).await;
+    cluster.agree(3).await;
+    for id in MEMBERS {
+        cluster.stop(id).await.unwrap();
+        flip_tables(&cluster.path(id));
+    }
+    for id in MEMBERS {
+        cluster.start(id).await.unwrap();
+        assert!(!cluster.path(id).join("received").exists());
+    }
+    cluster.agree(3).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn a_running_member_that_gets_no_state_starts_again_and_applies_its_whole_log() {
+    let cluster = Cluster::empty(&MEMBERS).await;
+    cluster.write(1, "old", 3).await;
+    cluster.agree(3).await;
+    for id in [2, 3] {
+        cluster.stop(id).await.unwrap();
+    }
+    let node = cluster.node(1);
+    node.reader().record_damage("a block has a wrong checksum");
+    assert_eq!(tokio::time::timeout(DEADLINE, node.stopped()).await, Ok(Err(Error::Replaced)));
+    drop(node);
+    assert_eq!(cluster.stop(1).await, Err(Error::Replaced));
+
+    for id in MEMBERS {
+        cluster.start(id).await.unwrap();
+    }
+    assert!(!cluster.path(1).join("damaged").exists());
+    cluster.agree(3).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn deleting_the_mark_of_the_end_hides_no_loss_from_a_cluster() {
+    let cluster = Cluster::found().await;
+    for id in [2, 3] {
+        cluster.stop(id).await.unwrap();
+    }
+    fs::remove_file(cluster.path(3).join("log-end")).unwrap();
+    let refusal = cluster.start(3).await.unwrap_err().to_string();
+    assert!(refusal.contains("member 2: ") && refusal.contains("as an empty file"), "{refusal}");
+    for id in [2, 3] {
+        cluster.start(id).await.unwrap();
+    }
+    cluster.write(3, "new", 1).await;
+    cluster.agree(31).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
 async fn a_single_member_drops_a_damaged_entry_only_if_its_state_has_it() {
     let cluster = Cluster::empty(&[1]).await;
     for prefix in ["flushed", "logged"] {

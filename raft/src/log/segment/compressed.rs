@@ -221,14 +221,14 @@ mod tests {
     fn a_defragmentation_that_copies_many_entries_reuses_no_file_with_purged_ones() {
         let dir = tempfile::tempdir().unwrap();
         let disk = SegmentDisk::open(dir.path()).unwrap().with_fsync(false);
-        append(&disk, 1..20);
-        disk.write(&[LogChange::Purge { upto: 17 }], false).unwrap();
+        append(&disk, 1..16);
+        disk.write(&[LogChange::Purge { upto: 13 }], false).unwrap();
         disk.compact().unwrap();
         drop(disk);
         let names = fs::names(dir.path()).unwrap();
         let raw: Vec<u8> = names.iter().flat_map(|name| fs::read(dir.path().join(name)).unwrap()).collect();
         let has = |index| raw.windows(32).any(|part| part == text(index, 32));
-        assert_eq!((1..20).filter(|index| has(*index)).collect::<Vec<u64>>(), [18, 19]);
+        assert_eq!((1..16).filter(|index| has(*index)).collect::<Vec<u64>>(), [14, 15]);
     }
 
     #[test]

@@ -47,6 +47,8 @@ pub(crate) enum Loss {
     LastFrame,
     /// A file is shorter or missing, or several frames are.
     Cut,
+    /// The mark was deleted, which hides any other loss.
+    Unknown,
 }
 
 impl LogEnd {

@@ -28,4 +28,4 @@ pub use error::Error;
 pub use format::{MAX_KEY, MAX_VALUE, PAGE_SIZE};
 pub use status::Status;
 pub use wal::Wal;
-pub use writer::Writer;
+pub use writer::{Front, Writer};

@@ -2,7 +2,7 @@
 //! is limited to a few pages and the largest value.
 
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
@@ -20,10 +20,45 @@ const MAX_INLINE: usize = PAGE_SIZE / 4;
 const MIN_FLUSH: usize = 3;
 const OUT_BUFFER: usize = 1 << 20;
 
+/// The first pages of a file, which depend on all others, and its size.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Front {
+    pages: Vec<u8>,
+    size: u64,
+}
+
+impl Front {
+    /// Size of the whole file in bytes.
+    pub fn file_size(&self) -> u64 {
+        self.size
+    }
+}
+
+enum Output {
+    File(File),
+    Stream(Box<dyn Write + Send + Sync>),
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            Output::File(file) => file.write(bytes),
+            Output::Stream(stream) => stream.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match self {
+            Output::File(file) => file.flush(),
+            Output::Stream(stream) => stream.flush(),
+        }
+    }
+}
+
 /// A file under construction. It is invalid before [`Writer::finish`].
 pub struct Writer {
     path: PathBuf,
-    out: BufWriter<File>,
+    out: BufWriter<Output>,
     /// Id of the next page.
     next: u64,
     /// The root bucket and the open buckets in it, outermost first.
@@ -96,14 +131,34 @@ impl Writer {
     /// # Errors
     /// [`Error::Io`].
     pub fn new(file: File, path: impl Into<PathBuf>) -> Result<Writer, Error> {
-        let mut writer = Writer {
-            path: path.into(),
-            out: BufWriter::with_capacity(OUT_BUFFER, file),
-            next: FRONT,
-            open: vec![Tree::default()],
-        };
-        let front = vec![0; FRONT as usize * PAGE_SIZE];
-        writer.out.write_all(&front).map_err(|error| writer.failed(error))?;
+        Writer::begin(Output::File(file), path.into(), &[0; FRONT as usize * PAGE_SIZE])
+    }
+
+    /// Starts a pass that writes nothing. Its [`Writer::finish_pass`] gives the front for [`Writer::streaming`].
+    ///
+    /// # Errors
+    /// As [`Writer::new`].
+    pub fn measuring(path: impl Into<PathBuf>) -> Result<Writer, Error> {
+        Writer::begin(Output::Stream(Box::new(io::sink())), path.into(), &[])
+    }
+
+    /// Starts a pass that writes the file to `stream` in order. The result is valid only if [`Writer::finish_pass`]
+    /// returns `front` again.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn streaming(
+        stream: Box<dyn Write + Send + Sync>,
+        front: &Front,
+        path: impl Into<PathBuf>,
+    ) -> Result<Writer, Error> {
+        Writer::begin(Output::Stream(stream), path.into(), &front.pages)
+    }
+
+    fn begin(output: Output, path: PathBuf, front: &[u8]) -> Result<Writer, Error> {
+        let out = BufWriter::with_capacity(OUT_BUFFER, output);
+        let mut writer = Writer { path, out, next: FRONT, open: vec![Tree::default()] };
+        writer.out.write_all(front).map_err(|error| writer.failed(error))?;
         Ok(writer)
     }
 
@@ -164,8 +219,27 @@ impl Writer {
     /// Completes the file. Returns it with its size in bytes. The file is not synced.
     ///
     /// # Errors
-    /// [`Error::Input`] if a bucket is still open; [`Error::Io`].
+    /// [`Error::Input`] if a bucket is still open, or the writer has no file; [`Error::Io`].
     pub fn finish(mut self) -> Result<(File, u64), Error> {
+        let Front { pages, size } = self.write_rest()?;
+        let path = self.path;
+        let Output::File(file) = self.out.into_parts().0 else {
+            return Err(Error::Input { path, reason: "it is a stream".to_owned() });
+        };
+        file.write_all_at(&pages, 0).map_err(|source| Error::Io { what: "cannot write", path, source })?;
+        Ok((file, size))
+    }
+
+    /// Completes a pass of [`Writer::measuring`] or [`Writer::streaming`].
+    ///
+    /// # Errors
+    /// [`Error::Input`] if a bucket is still open; [`Error::Io`].
+    pub fn finish_pass(mut self) -> Result<Front, Error> {
+        self.write_rest()
+    }
+
+    /// Writes and flushes the remaining pages.
+    fn write_rest(&mut self) -> Result<Front, Error> {
         let mut tree = match self.open.pop() {
             Some(root) if self.open.is_empty() => root,
             _ => return Err(self.refuse("a bucket was not ended".to_owned())),
@@ -185,12 +259,8 @@ impl Writer {
         let freelist = Head { id: FREELIST_PAGE, flags: FREELIST, count: 0, overflow: 0 };
         let at = FREELIST_PAGE as usize * PAGE_SIZE;
         front[at..at + HEAD].copy_from_slice(&freelist.encode());
-        let size = self.size();
-        let path = self.path;
-        let failed = |source| Error::Io { what: "cannot write", path: path.clone(), source };
-        let file = self.out.into_inner().map_err(|error| failed(error.into_error()))?;
-        file.write_all_at(&front, 0).map_err(failed)?;
-        Ok((file, size))
+        self.out.flush().map_err(|error| self.failed(error))?;
+        Ok(Front { pages: front, size: self.size() })
     }
 
     fn follows(&mut self, key: &[u8]) -> Result<(), Error> {
@@ -286,7 +356,7 @@ impl Writer {
         Ok(head.id)
     }
 
-    fn failed(&self, source: std::io::Error) -> Error {
+    fn failed(&self, source: io::Error) -> Error {
         Error::Io { what: "cannot write", path: self.path.clone(), source }
     }
 

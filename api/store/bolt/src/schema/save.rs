@@ -77,7 +77,15 @@ impl Saver {
     ///
     /// # Errors
     /// As [`Writer::finish`].
-    pub fn finish(mut self) -> Result<(File, u64), Error> {
+    pub fn finish(self) -> Result<(File, u64), Error> {
+        self.into_writer()?.finish()
+    }
+
+    /// Adds the last buckets, and returns the writer for its completion.
+    ///
+    /// # Errors
+    /// As [`Writer::put`].
+    pub fn into_writer(mut self) -> Result<Writer, Error> {
         self.end_writes()?;
         self.writer.end_bucket()?;
         let Parts { members, conf_state, storage_version, .. } = &self.parts;
@@ -103,7 +111,7 @@ impl Saver {
         ];
         let meta = meta.into_iter().filter_map(|(key, value)| Some((key.to_vec(), value?)));
         whole(&mut self.writer, bucket::META, meta)?;
-        self.writer.finish()
+        Ok(self.writer)
     }
 }
 

@@ -1,4 +1,5 @@
-//! Writes a consistent copy of the store to an unnamed temporary file, which disappears when it is closed.
+//! Writes a consistent copy of the store to an unnamed temporary file, which disappears when it is closed, or to a
+//! stream.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,7 @@ use kelson_bolt::{Error as BoltError, Writer};
 use kelson_engine::auth::{Role, User};
 use kelson_engine::{AlarmKind, Error as EngineError, Export, LeaseTime, Reader, Write};
 use kelson_raft::{Member, Node};
-use rustix::fs::fstatvfs;
+use rustix::fs::{fstatvfs, statvfs};
 use serde_json::json;
 
 use crate::version::CLUSTER_VERSION;
@@ -29,6 +30,8 @@ pub(crate) enum SaveError {
     Folder { folder: PathBuf, source: std::io::Error },
     #[error("a snapshot does not fit in {}: {free} bytes are free, and {RESERVED_BYTES} of them are left to the store", .folder.display())]
     Full { folder: PathBuf, free: u64 },
+    #[error("the store has changed between the two passes of a snapshot")]
+    Changed,
     /// The client cancelled the request.
     #[error("the snapshot was given up")]
     GivenUp,
@@ -60,21 +63,54 @@ fn save_state(
     };
     check()?;
     let writer = Writer::new(file, folder.join("snapshot"))?;
-    state.export(|export| {
-        let mut saver = Saver::new(writer, parts(export, members)?)?;
-        let mut looked = 0;
-        export.writes::<SaveError>(|write| {
-            if saver.size() - looked > CHECK_INTERVAL_BYTES {
-                looked = saver.size();
-                check()?;
-            }
-            Ok(saver.write(at(write), &key_value(write))?)
-        })?;
-        export.leases::<SaveError>(|LeaseTime { id, ttl, remaining }| {
-            Ok(saver.lease(&schema::Lease { id, ttl, remaining })?)
-        })?;
-        Ok(saver.finish()?)
-    })
+    state.export(|export| Ok(fill(writer, export, members, &check)?.finish()?))
+}
+
+/// Whether a snapshot is likely to fit into `folder`. Its pages can be half empty.
+pub(crate) fn fits(state: &Reader, folder: &Path) -> bool {
+    let needed = state.uncompressed_bytes().saturating_mul(2).saturating_add(RESERVED_BYTES);
+    statvfs(folder).map_or(true, |space| space.f_bavail.saturating_mul(space.f_frsize) > needed)
+}
+
+/// Writes the bytes of [`save`] without a file, to the stream that `open` returns for their number. The file begins
+/// with the place of its last page, so this reads the store twice. The store is pinned until the stream has all bytes.
+pub(crate) fn save_to_stream(
+    state: &Reader,
+    members: &[Member],
+    is_wanted: &dyn Fn() -> bool,
+    open: &dyn Fn(u64) -> Box<dyn std::io::Write + Send + Sync>,
+) -> Result<(), SaveError> {
+    let check = || if is_wanted() { Ok(()) } else { Err(SaveError::GivenUp) };
+    let saved = state.export(|export| {
+        let front = fill(Writer::measuring("snapshot")?, export, members, &check)?.finish_pass()?;
+        let writer = Writer::streaming(open(front.file_size()), &front, "snapshot")?;
+        let written = fill(writer, export, members, &check)?.finish_pass()?;
+        if written == front { Ok(()) } else { Err(SaveError::Changed) }
+    });
+    // A stream that fails because of a cancellation is no fault.
+    saved.or_else(|error| check().and(Err(error)))
+}
+
+/// Adds all buckets to `writer`, and calls `check` repeatedly.
+fn fill(
+    writer: Writer,
+    export: &Export,
+    members: &[Member],
+    check: &dyn Fn() -> Result<(), SaveError>,
+) -> Result<Writer, SaveError> {
+    let mut saver = Saver::new(writer, parts(export, members)?)?;
+    let mut looked = 0;
+    export.writes::<SaveError>(|write| {
+        if saver.size() - looked > CHECK_INTERVAL_BYTES {
+            looked = saver.size();
+            check()?;
+        }
+        Ok(saver.write(at(write), &key_value(write))?)
+    })?;
+    export.leases::<SaveError>(|LeaseTime { id, ttl, remaining }| {
+        Ok(saver.lease(&schema::Lease { id, ttl, remaining })?)
+    })?;
+    Ok(saver.into_writer()?)
 }
 
 /// Writes a snapshot without its checksum to an unnamed file in `folder`, for a caller in this process. It blocks, and

@@ -164,7 +164,7 @@ def the_cluster_shrinks_and_grows_again_on_its_old_volumes(cluster: TwoNodes) ->
     assert remaining < pod_ids(cluster)
 
 
-def a_new_release_begins_with_the_backup(cluster: TwoNodes) -> None:
+def a_release_without_volumes_founds_no_empty_cluster_and_a_new_one_begins_with_the_backup(cluster: TwoNodes) -> None:
     keys = set(writes(cluster))
     revision = json.loads(etcdctl(cluster, "get", "words/", "--write-out=json"))["header"]["revision"]
 
@@ -174,6 +174,10 @@ def a_new_release_begins_with_the_backup(cluster: TwoNodes) -> None:
         return any(int(last) >= revision for last in re.findall(r"^ *\d+ +\d+-(\d+) ", series, re.MULTILINE))
 
     poll(is_recorded, f"the backup of revision {revision}", SETTLE_SECONDS)
+    cluster.kubectl("delete", "pvc", MEMBERS, "--wait=false")
+    cluster.kubectl("delete", "pods", MEMBERS)
+    cluster.kubectl.until("no member has data", "logs", "etcd-store-0")
+
     helm(cluster, "uninstall", "etcd")
     cluster.kubectl("delete", "pvc", MEMBERS)
     install(cluster, *(f"--set=restore.{name}={value}" for name, value in BACKUP.items()))
@@ -186,7 +190,7 @@ STEPS = [
     a_rolling_upgrade_loses_no_write,
     the_first_member_is_replaced_after_the_loss_of_its_volume,
     the_cluster_shrinks_and_grows_again_on_its_old_volumes,
-    a_new_release_begins_with_the_backup,
+    a_release_without_volumes_founds_no_empty_cluster_and_a_new_one_begins_with_the_backup,
 ]
 
 

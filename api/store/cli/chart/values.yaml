@@ -15,7 +15,7 @@ clusterDomain: cluster.local
 # "[::]" for pods with IPv6.
 listenAddress: 0.0.0.0
 
-# With `existing`, members wait when all volumes are empty, instead of founding a new cluster.
+# With `new`, members found a cluster once, and wait if all volumes are lost later. With `existing` they never found one.
 initialClusterState: new
 quotaBytes: 2147483648
 # History to keep. Use "0" if a client compacts, as kube-apiserver does.
@@ -60,7 +60,8 @@ backup:
   resources:
     requests: {cpu: 20m, memory: 64Mi}
 
-# The data with which a new cluster begins. It is used only when all volumes are empty.
+# The data with which a new cluster begins. It is used only when all volumes are empty. After the first
+# installation it is used again only if it is the same as `backup`, without extraArgs.
 restore:
   # As for `backup`. Without keySecret, it is the path of an etcd snapshot in existingClaim.
   location: ""

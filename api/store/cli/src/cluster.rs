@@ -55,6 +55,15 @@ struct PeerConnection {
 }
 
 #[derive(Args)]
+pub struct WaitOptions {
+    /// The members to ask.
+    #[arg(long, env = "ETCD_INITIAL_CLUSTER", value_name = "NAME=URL,...")]
+    members: String,
+    #[command(flatten)]
+    connection: PeerConnection,
+}
+
+#[derive(Args)]
 pub struct ShrinkOptions {
     /// The members to keep.
     #[arg(long, value_name = "NAME=URL,...")]
@@ -96,6 +105,22 @@ pub fn run(program: &str, options: RunOptions) -> ExitCode {
         })
     });
     kelson_store::with_automatic_membership(program, &flags, kelson_allocator::use_small_pages, restore)
+}
+
+pub async fn wait(WaitOptions { members, connection }: WaitOptions) -> Result<()> {
+    let urls = kelson_store::peer_urls(&members).map_err(|why| anyhow!("--members: {why}"))?;
+    let peers = connection.to(urls.clone())?;
+    let started = Instant::now();
+    loop {
+        for url in &urls {
+            if peers.is_healthy(url).await {
+                println!("the cluster has a quorum");
+                return Ok(());
+            }
+        }
+        ensure!(started.elapsed() < connection.timeout, "the cluster has no quorum yet: see the logs of its members");
+        sleep(RETRY_INTERVAL).await;
+    }
 }
 
 pub async fn shrink(options: ShrinkOptions) -> Result<()> {

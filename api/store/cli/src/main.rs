@@ -27,6 +27,8 @@ enum Command {
 enum ClusterCommand {
     /// Run a member. Without data it joins the cluster, or founds it if no member has any.
     Run(cluster::RunOptions),
+    /// Wait until the cluster exists and has a quorum.
+    Wait(cluster::WaitOptions),
     /// Remove members before they are stopped for good.
     Shrink(cluster::ShrinkOptions),
     /// Continue with the last member that has data. Writes that had not reached it are lost.
@@ -66,6 +68,7 @@ fn run(program: &str, command: Command) -> Result<ExitCode> {
         Command::Snapshot(command) => block_on(snapshot::run(*command)),
         Command::Cluster(command) => match *command {
             ClusterCommand::Run(options) => Ok(cluster::run(program, options)),
+            ClusterCommand::Wait(options) => block_on(cluster::wait(options)),
             ClusterCommand::Shrink(options) => block_on(cluster::shrink(options)),
             ClusterCommand::Recover(options) => block_on(cluster::recover(options)),
         },

@@ -25,6 +25,13 @@
 {{- end }}
 {{- end }}
 
+{{/* Not empty if members must wait after the loss of all volumes. Only their own backup may replace these by itself. */}}
+{{- define "kelson-store.foundsOnce" }}
+{{- $restore := pick .Values.restore "location" "existingClaim" }}
+{{- $isOwn := and $restore.location (deepEqual $restore (pick .Values.backup "location" "existingClaim")) }}
+{{- if or (not $isOwn) .Values.restore.extraArgs }}true{{ end }}
+{{- end }}
+
 {{- define "kelson-store.peerCommonName" -}}
 {{ .Values.tls.peerCommonName | default (printf "%s-peer.%s" (include "kelson-store.name" .) .Release.Namespace) }}
 {{- end }}

@@ -60,6 +60,10 @@ spec:
         {{- end }}
         envFrom:
         - configMapRef: {name: {{ $name }}}
+        {{- if include "kelson-store.foundsOnce" . }}
+        # It overrides the initial cluster state at each start of the container.
+        - configMapRef: {name: {{ $name }}-founded, optional: true}
+        {{- end }}
         {{- with .Values.restore.credentialsSecret }}
         - secretRef: {name: {{ quote . }}}
         {{- end }}

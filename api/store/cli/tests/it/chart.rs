@@ -20,6 +20,14 @@ fn the_chart_renders_usable_values_and_refuses_the_others() {
         let objects = render(values).unwrap();
         assert!(objects.contains(present) && !objects.contains(absent), "{values}: {objects}");
     }
+    let own_backup = "backup.location=s3://a,backup.keySecret=b,restore.keySecret=b,restore.location=s3://a";
+    let earlier_point = format!("{own_backup},restore.extraArgs={{--to-revision=5}}");
+    let other_backup = format!("{own_backup}/other");
+    for (values, waits) in [("replicas=3", true), (own_backup, false), (&earlier_point, true), (&other_backup, true)] {
+        let objects = run(Command::new(&helm).args(["template", "etcd", "chart", "--set", values])).unwrap();
+        assert!(objects.contains("ETCD_INITIAL_CLUSTER_STATE: existing"), "{values}: {objects}");
+        assert_eq!(objects.contains("etcd-store-founded, optional: true"), waits, "{values}: {objects}");
+    }
     for (values, reason) in [
         ("replicas=2", "replicas"),
         ("replicaCount=3", "replicaCount"),

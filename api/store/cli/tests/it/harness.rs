@@ -147,6 +147,10 @@ impl Cluster {
         run(Command::new(BINARY).args(["cluster", "shrink", "--to", &self.list(size), "--timeout", timeout]))
     }
 
+    pub fn wait(&self, timeout: &str) -> Result<String, String> {
+        run(Command::new(BINARY).args(["cluster", "wait", "--members", &self.list(self.size), "--timeout", timeout]))
+    }
+
     pub fn recover(&self, member: usize) -> Result<String, String> {
         run(Command::new(BINARY).args(["cluster", "recover", "--peer-url", &self.peer_url(member)]))
     }

@@ -98,9 +98,11 @@ fn a_snapshot_is_restored_only_when_no_member_has_data() {
     let Some(mut cluster) = Cluster::started(1) else { return };
     cluster.eventually(0, "put key saved");
     cluster.eventually(0, "snapshot save saved.db");
+    cluster.wait("1m").unwrap();
     cluster.lose_data(0);
     cluster.start_with(0, "cluster run -- --initial-cluster-state existing");
     cluster.wait_for_log(0, "no member has data");
+    assert!(cluster.wait("1ms").unwrap_err().contains("no quorum yet"));
     cluster.kill(0);
 
     cluster.size = 3;

@@ -100,7 +100,12 @@ impl Candidate {
             None if self.new_cluster.is_some() => {
                 "another member is first in its own list; give all the same list".into()
             }
-            None => "no member has data; the first one founds a cluster if its initial cluster state is new".into(),
+            None => {
+                "no member has data; the first one founds a cluster if its initial cluster state is new. If a Helm \
+                     release has lost all volumes, bring them back, or delete its ConfigMap NAME-founded and its pods \
+                     to begin again"
+                    .into()
+            }
         }
     }
 }

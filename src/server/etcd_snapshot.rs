@@ -10,6 +10,7 @@ use kelson_common::umask;
 use kelson_kube::KubernetesVersion;
 use kelson_node::discovery::ALL_PARTS;
 use kelson_node::dns::ClusterDomain;
+use kelson_process::store_quota;
 use kelson_server::{DataDir, ExportFolder, ImportOptions};
 
 use super::backup::{SourceFlags, with_histories};
@@ -58,6 +59,9 @@ pub struct ImportFlags {
     /// Component to disable, in addition to those that the cluster already provides.
     #[arg(long, value_name = "PART", value_delimiter = ',', value_parser = PossibleValuesParser::new(ALL_PARTS))]
     disable: Vec<String>,
+    /// The quota that the server will start with, which the uncompressed objects must fit [default: 8Gi].
+    #[arg(long, value_name = "SIZE", value_parser = store_quota::parse)]
+    store_quota: Option<i64>,
     /// kube-apiserver flag that the server will start with, for the checks.
     #[arg(long, value_name = "NAME=VALUE", allow_hyphen_values = true)]
     kube_apiserver_arg: Vec<String>,
@@ -76,6 +80,7 @@ impl ImportFlags {
         options.allows_unencrypted = self.allow_unencrypted;
         options.discarded = self.discard;
         options.skips_hash_check = self.skip_hash_check;
+        options.store_quota_bytes = self.store_quota;
         options.is_dry_run = self.dry_run;
         options.version = self.kubernetes_version;
         options.pod_ranges = self.cluster_cidr;

@@ -64,6 +64,16 @@ fn refused(machine: &Machine, arguments: &[&str], remedy: &str) -> String {
 }
 
 #[test]
+fn an_import_checks_the_size_against_the_quota_that_it_is_given() {
+    let machine = Machine::new("first");
+    let data = json!({"data": {"key": "x".repeat(900_000)}});
+    let large = |number: u8| object(&format!("configmaps/default/large{number}"), "ConfigMap", "default", data.clone());
+    let snapshot = write_snapshot(&machine, &[1, 2, 3, 4, 5].map(large));
+    refused(&machine, &[&snapshot, "--store-quota=4Mi"], "a larger --store-quota");
+    machine.admin(&["import-snapshot", &snapshot, "--store-quota=5Mi", "--dry-run"]).expect("a dry run");
+}
+
+#[test]
 fn an_import_takes_the_last_values_and_the_settings_and_encrypts_secrets() {
     const VALUE: &str = "bm8gZmlsZSBtYXkgaGF2ZSB0aGlz";
     let mut machine = Machine::new("first");

@@ -33,5 +33,7 @@ pub struct ImportOptions {
     /// The flags that the server will give to its components, each as `NAME=VALUE`.
     pub api_flags: Vec<String>,
     pub controller_flags: Vec<String>,
+    /// The quota in bytes that the server will start with; `None` for the default.
+    pub store_quota_bytes: Option<i64>,
     pub is_dry_run: bool,
 }

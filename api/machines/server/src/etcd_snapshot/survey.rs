@@ -126,10 +126,14 @@ impl Survey {
         })?;
 
         obstacles.check()?;
+        // How well the objects compress is not known yet, and Secrets do not compress at all.
+        let quota_bytes = options.store_quota_bytes.unwrap_or(store_quota::DEFAULT_BYTES).unsigned_abs();
         ensure!(
-            bytes < store_quota::DEFAULT_BYTES.unsigned_abs(),
-            "the objects exceed a server's quota of {} GiB: leave some out, as with `--discard /registry/events/`",
-            store_quota::DEFAULT_BYTES >> 30
+            bytes < quota_bytes,
+            "the objects have {} MiB, and the server's quota is {} MiB: give the import and the server a larger \
+             --store-quota, or leave some out, as with `--discard /registry/events/`",
+            bytes.div_ceil(1 << 20),
+            quota_bytes >> 20
         );
         Ok(survey)
     }

@@ -230,6 +230,26 @@ fn three_members_replace_a_first_one_without_a_store_and_are_restored() {
 }
 
 #[test]
+#[ignore = "slow; `make test-long` runs it"]
+fn backups_go_on_when_the_first_of_three_running_members_loses_its_store() {
+    let shop = Shop::region(&[]);
+    shop.create();
+    shop.ok("tier shop standard");
+    let folder = shop.folder(CLUSTER);
+    // The store is lost only when the other members have their copies.
+    poll::until("three members are healthy", CHANGE, || shop.run("health shop"));
+    shop.add("late");
+    fs::rename(folder.join("data"), folder.join("lost")).expect("a rename");
+    poll::until("the first member is replaced", CHANGE, || {
+        let members = fs::read_to_string(folder.join("members.json")).expect("the list of members");
+        if members.contains("\"default\"") { Err(members) } else { Ok(()) }
+    });
+    poll::until("a backup succeeds", CHANGE, || shop.run("backup shop after"));
+    poll::until("backups go on", CHANGE, || shop.run("health shop"));
+    assert!(shop.has(CLUSTER, "late"));
+}
+
+#[test]
 fn a_restore_can_be_undone_without_scheduled_backups() {
     let region = Region::start(&[]);
     region.run(&["create", "c", "--nodes", "1"]);

@@ -123,6 +123,9 @@ pub trait Host: Send + Sync + 'static {
     /// If it does not start, with the reason that it gave.
     async fn start(&self, control_plane: &ControlPlane) -> Result<Kubeconfig, HostError>;
 
+    /// Replaces the members of running control planes that cannot go on by themselves. It is called every few seconds.
+    async fn replace_lost_members(&self) {}
+
     /// Credentials of a cluster's administrator, if its control plane was started.
     fn credentials(&self, uid: &str) -> Option<Kubeconfig>;
 

@@ -14,6 +14,8 @@ use crate::region::{Begun, Fleet, Operation, OperationKind, OperationStatus, Tar
 
 /// Pause before a cluster that does not start is started again.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
+/// Pause between two searches for members that have lost their stores.
+const LOST_MEMBERS_PAUSE: Duration = Duration::from_secs(10);
 
 impl<C: Stored> Fleet<C> {
     /// Starts the clusters, goes on with operations that an earlier process left, and drives new ones until `shutdown`.
@@ -40,6 +42,7 @@ impl<C: Stored> Fleet<C> {
             }
         }
         work.spawn(self.clone().run_sleep().boxed());
+        work.spawn(self.clone().replace_lost_members().boxed());
         work.spawn(crate::autoscaler::run(self.clone()).boxed());
         work.spawn(crate::repair::run(self.clone()).boxed());
         loop {
@@ -54,6 +57,13 @@ impl<C: Stored> Fleet<C> {
             }
         }
         work.shutdown().await;
+    }
+
+    async fn replace_lost_members(self: Arc<Fleet<C>>) {
+        loop {
+            tokio::time::sleep(LOST_MEMBERS_PAUSE).await;
+            self.host.replace_lost_members().await;
+        }
     }
 
     /// Runs `serve` for each cluster that `is_wanted` chooses, and checks for new ones at every `interval`. A task gets

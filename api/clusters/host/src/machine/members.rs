@@ -49,6 +49,8 @@ pub struct Members {
     list: MemberList,
     running: Vec<Running>,
     balancer: Balancer,
+    /// Whether the members were stopped for the replacement of the first one, and have not run since.
+    is_replacing: bool,
 }
 
 impl Members {
@@ -63,7 +65,7 @@ impl Members {
         let address = profile.api_server_address.unwrap_or(Ipv4Addr::LOCALHOST);
         let balancer = Balancer::start_at(address, port, ranges).await?;
         orphans::wait_for_end(folder).await?;
-        Ok(Members { folder: folder.to_path_buf(), list, running: Vec::new(), balancer })
+        Ok(Members { folder: folder.to_path_buf(), list, running: Vec::new(), balancer, is_replacing: false })
     }
 
     /// Runs the members that the cluster is to have, and returns the administrator's credentials once they are ready.
@@ -134,11 +136,22 @@ impl Members {
         self.start(&wanted_settings, &surplus_settings).await?;
         self.remove(surplus).await?;
 
+        self.is_replacing = false;
         stores.mark_created();
         if let Err(error) = stores.delete_retired(&self.list) {
             tracing::warn!("an unused store stays until the next start: {error:#}");
         }
         Ok(Credentials { public: credentials, internal: Kubeconfig::load(&self.folder.join(INTERNAL_KUBECONFIG))? })
+    }
+
+    /// Stops all members if the first one has lost its store, because it keeps the backups and changes the membership.
+    /// Returns whether [`Members::run`] must follow, which gives its place to the next one.
+    pub(super) async fn stop_for_replacement(&mut self) -> bool {
+        if self.are_running() && Stores::of(&self.folder).can_replace_first(&self.list) {
+            self.is_replacing = true;
+            self.end_processes().await;
+        }
+        self.is_replacing
     }
 
     /// Copies a kubeconfig of the cluster, with the internal port in place of the cluster's.

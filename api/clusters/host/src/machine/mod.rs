@@ -257,6 +257,22 @@ impl Host for Machine {
         Ok(self.start_members(control_plane).await.map_err(failed)?.internal)
     }
 
+    async fn replace_lost_members(&self) {
+        let all: Vec<Arc<Running>> = self.clusters.lock().values().cloned().collect();
+        for running in all {
+            // A cluster that is being changed has its turn later.
+            let Ok(mut processes) = running.processes.try_lock() else { continue };
+            let Processes { members: Some(members), control_plane: Some(wanted), .. } = &mut *processes else {
+                continue;
+            };
+            if members.stop_for_replacement().await
+                && let Err(error) = members.run(wanted, &self.serving_profile(wanted), || self.ports.take()).await
+            {
+                tracing::warn!("the lost member of cluster {} is not replaced yet: {error:#}", wanted.name);
+            }
+        }
+    }
+
     fn credentials(&self, uid: &str) -> Option<Kubeconfig> {
         self.known_credentials(uid).map(|known| known.public).or_else(|| self.credentials_while_asleep(uid))
     }

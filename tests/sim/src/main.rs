@@ -20,6 +20,7 @@ mod observations;
 #[path = "../../faults/order.rs"]
 mod order;
 mod panics;
+mod planted;
 mod poll;
 mod replacement;
 mod run;
@@ -80,15 +81,13 @@ fn report(seed: u64, bug: Option<Bug>, outcome: &Outcome) {
     println!("replay: make sim SEED={seed}{bug}");
 }
 
-/// Prints the table of `tests.rs`: for each planted bug, or for `bug`, the first seed that finds it, and the violated
-/// invariant.
+/// Prints the table of `planted.rs`: for each planted bug, or for `bug`, the first seed that violates its invariant.
 fn finds(bug: Option<Bug>, count: u64) -> ExitCode {
     let mut all = true;
-    for bug in Bug::ALL.into_iter().filter(|one| bug.is_none_or(|bug| bug == *one)) {
-        let first_violation = |(seed, outcome): (u64, Outcome)| Some((seed, outcome.violations.first()?.invariant));
-        let found = run_all(0..count, Some(bug)).find_map(first_violation);
+    for &(bug, _, invariant) in planted::FINDS.iter().filter(|(one, ..)| bug.is_none_or(|bug| bug == *one)) {
+        let found = planted::first_seed(bug, invariant, 0..count);
         match found {
-            Some((seed, invariant)) => println!("    (Bug::{bug:?}, {seed}, \"{invariant}\"),"),
+            Some(seed) => println!("    (Bug::{bug:?}, {seed}, \"{invariant}\"),"),
             None => println!("    // Bug::{bug:?}: not among {count} seeds"),
         }
         all &= found.is_some();

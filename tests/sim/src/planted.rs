@@ -10,8 +10,8 @@ use crate::run::run_all;
 /// communication between members changes the seeds that find a bug. That only makes the search longer:
 /// `make sim FINDS=1000` prints a new table.
 ///
-/// `LeaderRenewsAlone` and `LeasesRunOn` need a leader that never steps down, so they violate "lead" too. That would not
-/// show that the check of leases works.
+/// `LeaderRenewsAlone` and `LeasesRunOn` need a leader that never steps down, so they violate "lead" too. That would
+/// not show that the check of leases works.
 pub const FINDS: &[(Bug, u64, &str)] = &[
     (Bug::AnswerBeforeSync, 0, "quorum"),
     (Bug::UnsyncedAtStart, 30, "running"),
@@ -22,7 +22,7 @@ pub const FINDS: &[(Bug, u64, &str)] = &[
     (Bug::LeaderReadsAlone, 10, "order"),
     (Bug::FollowerReadsEarly, 3, "register"),
     (Bug::LostIsRetried, 1, "durability"),
-    (Bug::LeaderRenewsAlone, 4, "lease"),
+    (Bug::LeaderRenewsAlone, 17, "lease"),
     (Bug::LeaseCarriedOver, 0, "lease"),
     (Bug::LeaseCountedEarly, 7, "lease"),
     (Bug::RenewalNotNoted, 6, "lease"),
@@ -35,7 +35,7 @@ pub const FINDS: &[(Bug, u64, &str)] = &[
     (Bug::LeadsAlone, 4, "lead"),
     (Bug::AbandonedIsProposed, 1, "abandoned"),
     (Bug::RenewedAlone, 4, "crowd"),
-    (Bug::LeasesRunOn, 4, "lease"),
+    (Bug::LeasesRunOn, 17, "lease"),
     (Bug::DefragWaitsForLog, 0, "liveness"),
     (Bug::BlankIsLetIn, 2, "identity"),
     (Bug::RestoredIsLetIn, 52, "identity"),

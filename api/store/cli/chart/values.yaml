@@ -15,7 +15,8 @@ clusterDomain: cluster.local
 # "[::]" for pods with IPv6.
 listenAddress: 0.0.0.0
 
-# With `new`, members found a cluster once, and wait if all volumes are lost later. With `existing` they never found one.
+# With `new`, members found a cluster once, and wait if all volumes are lost later.
+# With `existing` they never found one.
 initialClusterState: new
 quotaBytes: 2147483648
 # History to keep. Use "0" if a client compacts, as kube-apiserver does.

@@ -25,7 +25,7 @@
 {{- end }}
 {{- end }}
 
-{{/* Not empty if members must wait after the loss of all volumes. Only their own backup may replace these by itself. */}}
+{{/* Not empty if members must wait after the loss of all volumes. Only their own backup may replace them. */}}
 {{- define "kelson-store.foundsOnce" }}
 {{- $restore := pick .Values.restore "location" "existingClaim" }}
 {{- $isOwn := and $restore.location (deepEqual $restore (pick .Values.backup "location" "existingClaim")) }}

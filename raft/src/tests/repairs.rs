@@ -517,7 +517,8 @@ async fn no_log_has_a_compacted_value_after_a_defragmentation_and_an_absent_memb
     cluster.stop(3).await.unwrap();
     cluster.write(1, "kept", 1).await;
     let node = cluster.node(1);
-    node.propose(put("kept/0", "replaced-secret")).await.unwrap();
+    // The end of a sector can interrupt one of the halves.
+    node.propose(put("kept/0", "replaced-secret, replaced-secret")).await.unwrap();
     cluster.write(1, "kept", 2).await;
     node.propose(Command::Compact { revision: node.reader().revision() }).await.unwrap();
     drop(node);

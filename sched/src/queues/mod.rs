@@ -5,6 +5,7 @@
 //! 1. No start passes a limit, and pods that are not preemptible stay within the quota.
 //! 2. A queue within its quota loses no pod to another queue or to a pod without one, whatever the capacity is, and
 //!    takes back what others have borrowed. Only consolidation may move its pods, and only if they come back.
+//!    A gang takes its queue below the quota only if it has borrowed itself, and only for the quota of another queue.
 //! 3. A gang starts and is evicted as a whole. Pods are evicted only if the claimant then fits, and it gets the room.
 //! 4. Evictions do not cycle; `reversals` has the bound for gangs, and `pacing` that for moves.
 //! 5. Backfill does not delay the job that holds the reservation.
@@ -30,6 +31,7 @@ mod rights;
 mod rules;
 mod search;
 mod shares;
+mod shortfall;
 mod state;
 mod tree;
 mod victims;

@@ -7,11 +7,11 @@ use rustc_hash::FxHashSet;
 
 use crate::cluster::Cluster;
 use crate::nodes::columns::{MEMORY, MILLI_CPU};
-use crate::pods::template::PodId;
 use crate::queues::amounts::{Amounts, GPU, RESOURCES, UNLIMITED};
 use crate::queues::contest::Contest;
 use crate::queues::jobs::{JobId, Jobs, Member, Unit};
 use crate::queues::queue::{Queue, Tier};
+use crate::queues::shortfall::{Shortfall, shortfall};
 use crate::queues::victims::{Ground, Victim};
 
 /// The pods that a search may move to other nodes.
@@ -146,8 +146,12 @@ impl Rights {
             return None;
         }
 
-        if victim.is_ended() && is_within_quota(jobs, victim, victim.request.against(claimant.request)) {
-            return None;
+        if !victim.is_starting && (victim.is_gang || victim.is_ended()) {
+            match shortfall(jobs, victim, claimant) {
+                Some(Shortfall::WithinQuota) => return None,
+                Some(Shortfall::Straddling) if victim.is_gang && own_tier != Tier::Guaranteed => return None,
+                _ => {}
+            }
         }
         // Only a guarantee justifies the end of a pod whose queue cannot start it again.
         let is_spared = tree.queues[victim.queue].defect.is_some()
@@ -208,28 +212,6 @@ impl Rights {
         }
         found
     }
-}
-
-/// Whether a victim would take its queue from above the quota to below it, although the jobs of lower priority or later
-/// start account for all that the queue has borrowed.
-fn is_within_quota(jobs: &Jobs, victim: &Victim, request: Amounts) -> bool {
-    let queue = &jobs.tree.queues[victim.queue];
-    let remaining = queue.usage.allocated() - victim.request;
-    let falls_short = queue.judged(request).any(|at| remaining.0[at] < queue.guarantee.0[at]);
-    if !falls_short || queue.tier(request, Amounts::default()) == Tier::Guaranteed {
-        return false;
-    }
-    let priority = jobs.jobs[&victim.job].spec.priority;
-    let others = (victim.queue, i32::MIN, PodId(0))..=(victim.queue, priority, PodId(u64::MAX));
-    let mut borrowed = Amounts::default();
-    jobs.running.range(others).rev().any(|(_, other_priority, id)| {
-        let other = &jobs.members[id];
-        let is_junior = *other_priority < priority || (other.started, other.job) > (victim.started, victim.job);
-        if is_junior && other.job != victim.job && !other.is_lifted && jobs.jobs[&other.job].spec.is_preemptible {
-            borrowed += other.request;
-        }
-        queue.tier(request, -borrowed) == Tier::Guaranteed
-    })
 }
 
 /// Whether a queue has at least its quota against a claimant within its own, or else more than its share.

@@ -40,6 +40,8 @@ pub(super) struct Victim {
     pub started: u64,
     /// The job runs on without the pods.
     pub is_surplus: bool,
+    /// There are several pods.
+    pub is_gang: bool,
     /// The current pass has placed the pods, so that no work is lost.
     pub is_starting: bool,
     /// The pods run in the reservation of the claimant.
@@ -98,6 +100,7 @@ impl Victim {
             request: members().fold(Amounts::default(), |sum, one| sum + one.request),
             started: members().map(|one| one.started).min()?,
             is_surplus: remaining.take(pods.len() + 1).count() > pods.len(),
+            is_gang: pods.len() * copies > 1,
             is_starting: members().all(|one| one.is_starting),
             is_replaced: members().all(|one| !one.pod.class.template.has_devices() && (can_restart || one.is_starting)),
             is_bare: running().any(|one| !one.is_replaceable),

@@ -103,3 +103,38 @@ fn a_pod_without_a_queue_does_not_take_the_room_that_victims_leave() {
     world.run(2 * GRACE);
     assert_eq!((world.running("a"), world.capacity()), (8, 8));
 }
+
+#[test]
+fn a_gang_within_the_quota_is_not_evicted_for_what_a_later_job_has_borrowed() {
+    for (later, quota_of_gang) in [("a1", 0), ("a1", 8), ("a2", 0)] {
+        let mut world = World::new(1, 1, 0);
+        world.set_node(2, false);
+        world.rules.consolidates = false;
+        world.rules.moves_for_reclaim = false;
+        world.restart();
+        let queues = [("a", None, 8), ("a1", Some("a"), quota_of_gang), ("a2", Some("a"), 0), ("b", None, 8)];
+        queues.into_iter().for_each(|(name, parent, quota)| world.queue(name, parent, quota, NO_LIMIT, 1));
+        for (rack, job) in [(0, gang("a1", 2, 4)), (1, gang(later, 1, 1)), (0, gang("b", 1, NODE_GPUS))] {
+            world.submit(Job { rack: Some(rack), ..job });
+            world.run(3 * GRACE);
+        }
+        assert_eq!((world.running("a"), world.evictions.len()), (9, 0), "{later}");
+        world.submit(gang("b", 1, NODE_GPUS));
+        world.run(3 * GRACE);
+        assert_eq!((world.running("a"), world.running("b")), (8, 8), "{later}");
+    }
+}
+
+#[test]
+fn a_gang_that_borrows_in_part_takes_its_queue_below_the_quota_only_for_another_quota() {
+    for (quota, running) in [(0, (16, 0)), (4, (0, 4))] {
+        let mut world = World::new(2, 1, 0);
+        world.queue("a", None, 8, NO_LIMIT, 1);
+        world.queue("b", None, quota, NO_LIMIT, 1);
+        world.submit(gang("a", 2, NODE_GPUS));
+        world.run(1);
+        world.submit(gang("b", 1, 4));
+        world.run(3 * GRACE);
+        assert_eq!((world.running("a"), world.running("b")), running);
+    }
+}

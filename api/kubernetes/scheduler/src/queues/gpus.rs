@@ -27,11 +27,15 @@ pub struct GpuSizes {
     exclusive: FxHashSet<Vec<DeviceCapacity>>,
     /// The DeviceClasses that select a driver of GPUs, or any device.
     classes: BTreeSet<Arc<str>>,
+    /// No node or DeviceClass offers GPUs as such, so there is no quota of them to get around. As in KAI, the classes
+    /// then stand for other devices, whatever the driver is.
+    has_no_gpus: bool,
 }
 
 impl GpuSizes {
     /// Also returns the GPUs by node. Those that belong to no single node have the empty name.
-    pub fn of(devices: &DeviceObjects) -> (GpuSizes, BTreeMap<Arc<str>, i128>) {
+    /// `has_gpu_nodes` says whether a node has GPUs as an extended resource.
+    pub fn of(devices: &DeviceObjects, has_gpu_nodes: bool) -> (GpuSizes, BTreeMap<Arc<str>, i128>) {
         let mut sizes = GpuSizes::default();
         let mut by_node = BTreeMap::new();
         let mut drivers = BTreeSet::new();
@@ -47,7 +51,9 @@ impl GpuSizes {
             }
         }
         sizes.per_node = by_node.values().copied().max().unwrap_or(0) / WHOLE;
-        for (name, view) in &devices.classes {
+        let are_generic = devices.classes.iter().all(|(name, view)| !is_gpu(name) && view.class.selectors.is_empty());
+        sizes.has_no_gpus = !has_gpu_nodes && !devices.classes.is_empty() && are_generic;
+        for (name, view) in devices.classes.iter().filter(|_| !sizes.has_no_gpus) {
             let selectors = &view.class.selectors;
             let may_select = |driver: &&str| selectors.is_empty() || selectors.iter().any(|one| one.contains(*driver));
             sizes.classes.extend(drivers.iter().any(may_select).then(|| name.clone()));
@@ -80,7 +86,7 @@ impl GpuSizes {
                 (_, AllocationMode::Exactly(count)) if is_named && request.choices.len() == 1 => count as i128,
                 (Some(allocation), _) => {
                     let own = allocation.devices.iter().filter(|one| one.request == name);
-                    own.filter(|one| is_named || is_gpu(&one.driver)).count() as i128
+                    own.filter(|one| is_named || !self.has_no_gpus && is_gpu(&one.driver)).count() as i128
                 }
                 (None, _) if !self.has_class(&choice.class) => 0,
                 (None, AllocationMode::Exactly(count)) => count as i128,

@@ -150,7 +150,8 @@ impl QueueState {
         if !std::mem::take(&mut self.is_capacity_stale) {
             return;
         }
-        let (sizes, by_node) = GpuSizes::of(devices);
+        let has_gpu_nodes = self.nodes.values().any(|(_, node)| node.0[GPU] > 0);
+        let (sizes, by_node) = GpuSizes::of(devices, has_gpu_nodes);
         self.have_all_changed |= sizes != self.gpu_sizes;
         self.gpu_sizes = sizes;
         self.is_status_stale = true;

@@ -292,6 +292,27 @@ fn gpus_count_whatever_the_name_of_their_class() {
 }
 
 #[test]
+fn a_class_without_selectors_counts_once_the_cluster_offers_gpus_as_such() {
+    let class = |name: &str| json!({"metadata": meta(name), "spec": {}});
+    for offer in ["class", "node"] {
+        let mut world = world_with_devices(json!({}));
+        for name in ["gpu.a.b", "mig.a.b"] {
+            world.model.device_class_changed(&Delta { old: added(&class(name)).new, new: None }, 0);
+        }
+        let request = json!({"deviceClassName": "any"});
+        ["a1", "a2"].into_iter().for_each(|name| add_with_claim(&mut world, name, &request));
+        assert_eq!(world.settle(), "a1 a2");
+        let node = json!({"metadata": meta("other"), "status": {"allocatable": {"nvidia.com/gpu": 1}}});
+        match offer {
+            "class" => world.model.device_class_changed(&added(&class("gpu.a.b")), world.now),
+            _ => world.model.node_changed(&added(&node), world.now),
+        }
+        add_with_claim(&mut world, "a3", &request);
+        assert_eq!(world.settle(), "a1 a2", "{offer}");
+    }
+}
+
+#[test]
 fn a_part_of_a_device_counts_as_what_it_consumes() {
     let rounded = json!({"value": "80", "requestPolicy": {"default": "40", "validValues": ["40", "80"]}});
     for (capacity, expected) in

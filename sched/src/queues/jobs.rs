@@ -36,7 +36,7 @@ pub struct JobSpec {
     pub is_preemptible: bool,
     /// No pod is evicted for this job.
     pub never_evicts: bool,
-    /// A pod cannot be bound. The job neither evicts nor reserves, and no gang starts without running pods.
+    /// A pod cannot be bound. The job neither evicts nor reserves, and no gang starts without running workers.
     pub is_refused: bool,
     /// The running pods work, but are fewer than the minimum, which was raised after their start.
     pub is_growing: bool,

@@ -151,7 +151,8 @@ impl<'a> Pass<'a> {
         let defect = self.jobs.tree.queues[unit.queue].defect.clone();
         let job = &self.jobs.jobs[&unit.job];
         // The other members would be bound, and hold their nodes in vain.
-        let would_break = job.spec.is_refused && unit.pods.len() > 1 && job.running.is_empty();
+        let has_no_workers = || job.running.iter().all(|id| self.jobs.members[id].role.is_master);
+        let would_break = job.spec.is_refused && unit.pods.len() > 1 && has_no_workers();
         defect
             .map(Wait::Defect)
             .or((!unit.is_complete).then_some(Wait::Incomplete))

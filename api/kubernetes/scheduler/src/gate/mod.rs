@@ -5,7 +5,7 @@
 //! 2. No pod is evicted for a pod whose binding fails, until a dry run succeeds and its pause is over. The pause grows
 //!    each time that evictions were in vain.
 //! 3. An eviction that nothing forces, such as a move or that of a stale gang, neither fails a Job nor breaks a
-//!    disruption budget.
+//!    disruption budget, and does not take the head of a Ray cluster.
 
 pub mod check;
 pub mod owners;

@@ -10,6 +10,11 @@ const DEFAULT_BACKOFF_LIMIT: i64 = 6;
 /// The exit codes after SIGKILL and SIGTERM.
 const SIGNAL_CODES: [i64; 2] = [137, 143];
 
+/// Whether a label is that of the head of a Ray cluster. No replacement has its state, which is that of all workers.
+pub fn marks_ray_head(key: &str, value: &str) -> bool {
+    matches!((key, value), ("ray.io/node-type", "head") | ("ray.io/group", "headgroup"))
+}
+
 /// Whether a controller creates another pod if this one is deleted. A Job does so only within its tolerance.
 pub fn is_replaced(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>) -> bool {
     let Some(owner) = meta.owner_references.iter().find(|reference| reference.controller) else { return false };
@@ -19,9 +24,7 @@ pub fn is_replaced(meta: &raw::Meta<'_>, spec: &raw::PodSpec<'_>) -> bool {
         _ => {
             // Operators of tasks, such as Argo's and Spark's, may take the loss of a pod for a failure.
             let is_task = matches!(spec.restart_policy.as_str(), "Never" | "OnFailure");
-            // It has the state of its whole cluster.
-            let is_ray_head = meta.labels.0.iter().any(|(key, value)| *key == "ray.io/node-type" && *value == "head");
-            !is_task && !is_ray_head
+            !is_task && !meta.labels.0.iter().any(|(key, value)| marks_ray_head(key, value))
         }
     }
 }

@@ -13,10 +13,11 @@ const SUBGROUP: &str = "kai.scheduler/subgroup-name";
 const DEFAULT_SUBGROUP: &str = "default";
 const TASK_PRIORITY: &str = "kai.scheduler/task-priority";
 /// Labels of the pods without which the others of their job cannot work.
-const MASTERS: [(&str, &str); 3] = [
+const MASTERS: [(&str, &str); 4] = [
     ("training.kubeflow.org/job-role", "master"),
     ("training.kubeflow.org/job-role", "launcher"),
     ("ray.io/node-type", "head"),
+    ("ray.io/group", "headgroup"),
 ];
 
 #[json_view]

@@ -18,13 +18,15 @@ use crate::model::{Model, PodStage};
 impl Model {
     /// Queues evictions for a pod, or for the group with this queue entry. Returns false if the gate refuses them.
     pub(super) fn evict(&mut self, preemptor: PodId, victims: &[PodId], cause: EvictionCause, now: u64) -> bool {
+        let mut victims = victims.to_vec();
         if cause == EvictionCause::PartialGang {
-            let harm = self.harm(victims);
+            victims.retain(|id| !self.is_ray_head(*id));
+            let harm = self.harm(&victims);
             if harm.fails_owner || harm.breaks_budget {
                 return false;
             }
         }
-        let evictions = self.begin_evictions(preemptor, victims, cause, now);
+        let evictions = self.begin_evictions(preemptor, &victims, cause, now);
         if evictions.is_empty() {
             return true;
         }

@@ -7,6 +7,7 @@ use kelson_sched::queues::{Harm, Member, Stakes, Tolerance};
 use kelson_wire::kube::{Delta, Keyed};
 
 use crate::gate::JobRecord;
+use crate::gate::owners::marks_ray_head;
 use crate::model::Model;
 use crate::queues::view::JobView;
 use crate::view::{BudgetView, PodView, millis};
@@ -32,6 +33,11 @@ impl Model {
     pub(super) fn harm(&self, victims: &[PodId]) -> Harm {
         let staying = victims.iter().filter(|id| !self.evicting.contains_key(*id)).filter_map(|id| self.pods.get(id));
         self.queues.core.harm(&staying.map(|tracked| self.stakes(&tracked.view)).collect::<Vec<_>>())
+    }
+
+    pub(super) fn is_ray_head(&self, id: PodId) -> bool {
+        let labels = self.pods.get(&id).map(|tracked| &tracked.view.template.labels);
+        labels.is_some_and(|labels| labels.iter().any(|(key, value)| marks_ray_head(key, value)))
     }
 
     /// Sets what the queues need to know about a pod as a victim.

@@ -53,6 +53,27 @@ fn a_growing_gang_replaces_a_lost_member_without_room_for_the_new_ones() {
 }
 
 #[test]
+fn a_stale_ray_cluster_keeps_its_head_and_gets_its_workers_back_when_all_can_be_bound() {
+    let mut world = World::new(2);
+    world.group("ray", ray(2));
+    let mut head = in_subgroup("head");
+    head["metadata"]["labels"]["ray.io/node-type"] = json!("head");
+    world.member("ray.head", 0, head);
+    ["ray.0", "ray.1"].into_iter().for_each(|name| world.member(name, 8, in_subgroup("gpu")));
+    world.run(3);
+    world.delete(Kind::Pod, "ray.1");
+    assert_eq!(world.run(100), "ray.head");
+
+    world.refused.insert("ray.3");
+    ["ray.2", "ray.3"].into_iter().for_each(|name| world.member(name, 8, in_subgroup("gpu")));
+    assert_eq!(world.run(70), "ray.head");
+    world.member("ray.4", 8, in_subgroup("gpu"));
+    assert_eq!((world.run(200).as_str(), world.evicted.len()), ("ray.head", 2));
+    world.refused.clear();
+    assert_eq!(world.run(12), "ray.3 ray.4 ray.head");
+}
+
+#[test]
 fn the_new_pods_of_a_gang_start_together() {
     let mut world = World::new(2);
     world.group("g", json!({"queue": "a", "minMember": 1}));

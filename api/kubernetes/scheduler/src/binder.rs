@@ -12,6 +12,9 @@ use serde_json::json;
 use crate::binding::{BindingResult, Eviction, PodBinding, StatusReport};
 use crate::view::{PREEMPTED, PodView};
 
+/// The Job controller counts only pods with this finalizer.
+const JOB_TRACKING: &str = "batch.kubernetes.io/job-tracking";
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct BindingBody<'a> {
@@ -145,10 +148,28 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         Err(error) if error.is_gone() => return Ok(()),
         patched => patched?,
     }
+    if eviction.is_uncounted {
+        untrack(client, &eviction.victim).await?;
+    }
     let options = json!({ "preconditions": { "uid": &*meta.uid } });
     match client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await {
         Err(error) if error.is_not_found() => Ok(()),
         answer => answer,
+    }
+}
+
+/// Keeps the Job of a pod from counting it, as the Job controller does before it deletes a pod itself. A refusal does
+/// not stop the eviction.
+async fn untrack(client: &Client, pod: &PodView) -> Result<(), ApiError> {
+    let meta = pod.meta();
+    let patch = json!({"metadata": {"uid": &*meta.uid, "$deleteFromPrimitiveList/finalizers": [JOB_TRACKING]}});
+    match client.patch::<IgnoredAny>(&Gvr::PODS, &meta.namespace, &meta.name, "", PatchKind::Strategic, &patch).await {
+        Err(error) if error.is_gone() => Ok(()),
+        Err(error) if matches!(error.code(), 400 | 403 | 422) => {
+            tracing::warn!(%error, pod = meta.key(), "its Job counts the pod as failed; let the scheduler patch pods");
+            Ok(())
+        }
+        answer => answer.map(drop),
     }
 }
 

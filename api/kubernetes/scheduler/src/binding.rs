@@ -159,6 +159,8 @@ pub struct Eviction {
     pub id: PodId,
     pub victim: Arc<PodView>,
     pub cause: EvictionCause,
+    /// The Job of the victim must not count it as failed.
+    pub is_uncounted: bool,
     /// The queue of the victim.
     pub queue: Option<Arc<str>>,
     /// The uid of the pod or PodGroup that preempts, or the name of a partial gang or of a group without an object.

@@ -6,6 +6,7 @@
 //!    each time that evictions were in vain.
 //! 3. An eviction that nothing forces, such as a move or that of a stale gang, neither fails a Job nor breaks a
 //!    disruption budget, and does not take the head of a Ray cluster.
+//! 4. A Job does not fail for giving back what it has borrowed, unless its own failure policy says so.
 
 pub mod check;
 pub mod owners;

@@ -136,6 +136,8 @@ pub struct JobProgress {
     /// Number of failed pods that it survives if all are evicted ones. `None` if these do not count.
     limit: Option<i64>,
     has_deadline: bool,
+    /// An evicted pod counts as failed, although no rule for `DisruptionTarget` asks for that.
+    pub counts_by_default: bool,
     pub failed: i64,
     pub succeeded: usize,
     /// The pods that still have to succeed. `None` if the Job ends with its present pods.
@@ -149,7 +151,9 @@ impl JobProgress {
         let succeeded = count(status.succeeded.unwrap_or(0)) + uncounted.map_or(0, |pods| pods.succeeded.len());
         // All failures may be those of one index.
         let limit = spec.backoff_limit.into_iter().chain(spec.backoff_limit_per_index).min();
+        let has_rule = spec.pod_failure_policy.iter().flat_map(|policy| &policy.rules).any(RawRule::must_match);
         JobProgress {
+            counts_by_default: !has_rule,
             limit: match spec.effect() {
                 Effect::Ignored => None,
                 Effect::Counted => Some(limit.unwrap_or(DEFAULT_BACKOFF_LIMIT)),

@@ -83,8 +83,11 @@ impl Model {
                 group.victims += 1;
             }
             let job = self.queues.core.member(id).and_then(|member| self.queues.core.spec(member.job));
+            let owner = victim.job_uid().and_then(|uid| self.gate.jobs.get(uid));
+            let is_borrower = matches!(cause, EvictionCause::Reclaim | EvictionCause::Backfill);
             evictions.push(Eviction {
                 id,
+                is_uncounted: is_borrower && owner.is_some_and(|owner| owner.progress.counts_by_default),
                 victim,
                 cause,
                 queue: job.map(|job| job.queue.clone()),
@@ -125,7 +128,7 @@ impl Model {
             let nominees = self.nominees(preemptor);
             self.gate.claimants.extend(nominees.into_iter().map(|(id, _)| id));
         }
-        evictions.iter().for_each(|eviction| self.charge_owner(&eviction.victim));
+        evictions.iter().filter(|one| !one.is_uncounted).for_each(|eviction| self.charge_owner(&eviction.victim));
         self.evictions.extend(evictions);
     }
 

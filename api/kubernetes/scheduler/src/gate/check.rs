@@ -8,7 +8,7 @@ use kelson_sched::PodId;
 use kelson_wire::kube::{ApiError, Client};
 
 use crate::binder;
-use crate::binding::{Eviction, PodBinding};
+use crate::binding::{Eviction, EvictionCause, PodBinding};
 use crate::retry::error_message;
 
 /// Most requests of one check in flight.
@@ -39,6 +39,12 @@ async fn in_time(request: impl Future<Output = Result<(), ApiError>>) -> Result<
 }
 
 impl Check {
+    /// Whether a queue has chosen victims. A preemption by priority tries only its bindings: it would not choose other
+    /// victims, and its report has the nomination.
+    fn is_for_queue(&self) -> bool {
+        self.evictions.iter().any(|one| !matches!(one.cause, EvictionCause::Pod | EvictionCause::Group))
+    }
+
     /// Tries all requests without effect. If they pass, it writes the nominations, so that a scheduler which starts
     /// after the evictions finds them.
     ///
@@ -50,14 +56,15 @@ impl Check {
             let request = in_time(binder::try_binding(client, binding));
             requests.push(request.map_err(move |why| Objection::Binding(at, why)).boxed());
         }
-        for eviction in &self.evictions {
+        let is_for_queue = self.is_for_queue();
+        for eviction in self.evictions.iter().filter(|_| is_for_queue) {
             let request = in_time(binder::try_deletion(client, eviction));
             requests.push(request.map_err(move |why| Objection::Deletion(eviction.id, why)).boxed());
         }
         for batch in requests.chunks_mut(MAX_REQUESTS) {
             try_join_all(batch).await?;
         }
-        if self.evictions.is_empty() {
+        if !is_for_queue {
             return Ok(());
         }
 

@@ -1,7 +1,7 @@
 //! What the gate for evictions knows. Each eviction passes `Model::evict`, and these invariants hold:
 //!
-//! 1. No pod is evicted for a job of a queue before dry runs have shown that the job can be bound and that all its
-//!    victims can be deleted, and before its nominations are written.
+//! 1. No pod is evicted for others before dry runs have shown that these can be bound. For a job of a queue they also
+//!    show that all its victims can be deleted, and its nominations are written first.
 //! 2. No pod is evicted for a pod whose binding fails, until a dry run succeeds and its pause is over. The pause grows
 //!    each time that evictions were in vain.
 //! 3. An eviction that nothing forces, such as a move or that of a stale gang, neither fails a Job nor breaks a
@@ -20,8 +20,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::binding::Eviction;
 use crate::gate::owners::JobProgress;
 
-/// Ends of the messages of pods that may not evict. A scheduler that starts recognizes them.
-pub const REFUSED: &str = "not eligible while the API server refuses the binding.";
+/// Ends of the messages of pods that may not evict. A scheduler that starts recognizes the second.
+const REFUSED: &str = "not eligible while the API server refuses the binding.";
 pub const PAUSED: &str = "not eligible for a while, because the binding has failed after earlier evictions.";
 
 /// The failed bindings of a pod.
@@ -89,6 +89,14 @@ impl Gate {
     /// Returns why no pod is evicted for this one.
     pub fn obstacle(&self, id: PodId) -> Option<&'static str> {
         self.failed_bindings.get(&id)?.obstacle()
+    }
+
+    /// Appends to a message why the binding of a pod has failed, if that keeps it from evicting.
+    pub fn with_failure(&self, id: PodId, message: String) -> String {
+        match self.failed_bindings.get(&id).filter(|one| one.obstacle().is_some() && !one.message.is_empty()) {
+            Some(failures) => format!("{message} {}", failures.message),
+            None => message,
+        }
     }
 
     pub fn spares(&self, id: PodId) -> bool {

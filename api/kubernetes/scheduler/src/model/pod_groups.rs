@@ -151,8 +151,8 @@ impl Model {
         if group.waiting.iter().filter_map(|id| self.pods.get(id)).any(|pod| pod.view.never_preempts) {
             return Err(Some("not eligible due to preemptionPolicy=Never.".into()));
         }
-        if let Some((_, why)) = self.barred_pod(entry) {
-            return Err(Some(why.into()));
+        if let Some((id, why)) = self.barred_pod(entry) {
+            return Err(Some(self.gate.with_failure(id, why.into())));
         }
         if group.is_delayed {
             return Err(Some("not eligible before the end of spec.preemptionDelay.".into()));

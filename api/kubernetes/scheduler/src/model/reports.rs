@@ -39,7 +39,7 @@ impl Model {
                 let said = said.map_or_else(String::new, |said| format!("{said}, "));
                 let is_kept = matches!(outlook, PreemptionFailure::Ineligible(_));
                 let nominated = if is_kept { None } else { self.withdraw_nomination(pod.id) };
-                (format!("{text} {said}{outlook}").into(), nominated)
+                (self.gate.with_failure(pod.id, format!("{text} {said}{outlook}")).into(), nominated)
             }
         };
         self.report(pod.id, UNSCHEDULABLE, &text, nominated);

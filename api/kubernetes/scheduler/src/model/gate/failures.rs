@@ -7,8 +7,8 @@ use kelson_wire::kube::Keyed;
 
 use crate::binding::{PREEMPTED_IN_MEMORY, PodBinding};
 use crate::gate::check::Check;
-use crate::gate::{PAUSED, REFUSED, Timer};
-use crate::model::{Model, SCHEDULER_ERROR};
+use crate::gate::{PAUSED, Timer};
+use crate::model::Model;
 use crate::view::PodView;
 
 /// Least and most milliseconds between two dry runs for a refused pod.
@@ -27,15 +27,13 @@ fn step(times: &[u64], failures: u32) -> u64 {
 }
 
 impl Model {
-    /// Takes over the failures that an earlier process has reported for an unbound pod.
+    /// Takes over the pause that an earlier process has reported for an unbound pod. Dry runs find a refusal again.
     pub(in crate::model) fn restore_failures(&mut self, id: PodId, view: &PodView, now: u64) {
         let Some(condition) = view.condition.as_ref().filter(|_| self.profile(view).is_some()) else { return };
         if condition.message.contains(PAUSED) {
             const WASTED: u32 = 2;
             self.gate.failed_bindings.entry(id).or_default().wasted = WASTED;
             self.gate.pause(id, now + step(&PAUSES, WASTED));
-        } else if &*condition.reason == SCHEDULER_ERROR || condition.message.contains(REFUSED) {
-            self.gate.failed_bindings.entry(id).or_default();
         }
     }
 
@@ -163,8 +161,6 @@ impl Model {
     pub(in crate::model) fn explain_bar(&self, job: PodId, message: &str) -> Option<Arc<str>> {
         let (id, obstacle) = self.barred_pod(job)?;
         let name = &self.pods.get(&id)?.view.meta().name;
-        let failure = &self.gate.failed_bindings.get(&id)?.message;
-        let failure = if failure.is_empty() { String::new() } else { format!(" {failure}") };
-        Some(format!("{message} Pod {name} is {obstacle}{failure}").into())
+        Some(self.gate.with_failure(id, format!("{message} Pod {name} is {obstacle}")).into())
     }
 }

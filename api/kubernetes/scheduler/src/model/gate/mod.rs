@@ -8,7 +8,7 @@ mod tests;
 use std::sync::Arc;
 
 use kelson_sched::queues::Stage;
-use kelson_sched::{NodeId, PodId};
+use kelson_sched::{ClusterEvents, NodeId, PodId};
 use kelson_wire::kube::Keyed;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY};
@@ -30,18 +30,9 @@ impl Model {
         if evictions.is_empty() {
             return true;
         }
-        let is_checked = match cause {
-            // As in kube-scheduler, a preemption by priority trusts a pod whose binding has never failed.
-            EvictionCause::Pod | EvictionCause::Group => {
-                self.waiting_pods(preemptor).iter().any(|id| self.gate.failed_bindings.contains_key(id))
-            }
-            EvictionCause::PartialGang | EvictionCause::LostGpu | EvictionCause::Resize => false,
-            EvictionCause::Reclaim
-            | EvictionCause::Backfill
-            | EvictionCause::QueuePriority
-            | EvictionCause::Consolidation => true,
-        };
-        if is_checked && self.gate.is_checking {
+        let has_claimant =
+            !matches!(cause, EvictionCause::PartialGang | EvictionCause::LostGpu | EvictionCause::Resize);
+        if has_claimant && self.gate.is_checking {
             self.gate.held.entry(preemptor).or_default().extend(evictions);
         } else {
             self.release_evictions(preemptor, evictions, now);
@@ -135,6 +126,8 @@ impl Model {
     /// Lets the victims of evictions that were held run on.
     fn recall_evictions(&mut self, evictions: Vec<Eviction>, now: u64) {
         evictions.into_iter().for_each(|eviction| self.abandon_eviction(eviction.id, now));
+        // Another preemptor may have counted on the same victims.
+        self.wake_pods("AssignedPodDelete", ClusterEvents::POD_REMOVED, now);
     }
 
     /// No event follows, so the pod that preempted the victim is activated.

@@ -50,18 +50,29 @@ fn a_pod_whose_binding_fails_after_evictions_pauses_longer_each_time() {
 }
 
 #[test]
-fn a_preemptor_outside_of_queues_stops_after_its_first_refusal() {
+fn a_refused_preemptor_outside_of_queues_evicts_nothing() {
     let mut world = World::new(1);
     run_with_replica(&mut world, "", 2);
     world.refused.insert("high");
     world.pod("high", "", 8, "", json!({"spec": {"priority": 9}}));
     for _ in 0..2 {
         run_with_replica(&mut world, "", 200);
-        assert_eq!(world.evicted.len(), 1);
+        assert_eq!((world.evicted.len(), world.nominated("high")), (0, ""));
+        assert!(world.message("high").ends_with("refuses the binding. denied"), "{}", world.message("high"));
         world.restart();
     }
     world.refused.clear();
     assert_eq!(run_with_replica(&mut world, "", 30), "high");
+}
+
+#[test]
+fn a_preemptor_gets_the_victim_that_a_refused_one_had_chosen_too() {
+    let mut world = World::new(1);
+    world.pod("low", "", 8, "n0", json!({}));
+    world.refused.insert("first");
+    world.pod("first", "", 4, "", json!({"spec": {"priority": 9}}));
+    world.pod("second", "", 4, "", json!({"spec": {"priority": 8}}));
+    assert_eq!(world.run(20), "second");
 }
 
 #[test]

@@ -168,6 +168,29 @@ impl Queues {
         self.jobs.in_transit.iter().map(|(id, node)| (*id, *node)).filter(move |(id, _)| is_nominated(id))
     }
 
+    /// Lists the terminating pods that may stay beyond a time in borrowed room, which another queue waits for.
+    pub fn lingering_borrowers(&self, time: u64) -> Vec<PodId> {
+        let Jobs { tree, jobs, members, in_transit, .. } = &self.jobs;
+        let is_in_the_way = |member: &Member, nominee: &Member| {
+            let has_borrowed = |id: usize| {
+                let level = &tree.queues[id];
+                let borrowed = level.usage.running + level.usage.terminating - level.spec.quota;
+                level.judged(member.request).any(|at| borrowed.0[at] > 0)
+            };
+            let [own, other] = [member, nominee].map(|pod| jobs[&pod.job].queue);
+            // The quota of a lower level has not protected a pod that was evicted.
+            tree.rival(own, other).is_some_and(has_borrowed)
+                && (member.is_evicted || tree.branch(own, other).all(has_borrowed))
+        };
+        let lingers = |id: &PodId| match &members[id] {
+            member @ Member { stage: Stage::Terminating(node), grace_end: Some(end), .. } if *end > time => {
+                self.jobs.on_node(*node).any(|one| one.stage == Stage::Nominated(*node) && is_in_the_way(member, one))
+            }
+            _ => false,
+        };
+        in_transit.keys().copied().filter(lingers).collect()
+    }
+
     /// Whether a pod has started beyond the fair share after a reservation. For a time only a guarantee evicts its job.
     pub fn is_protected(&self, id: PodId) -> bool {
         let end = |member: &Member| member.started.saturating_add(self.claims.reservations.timeout);

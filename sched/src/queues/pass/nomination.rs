@@ -15,8 +15,9 @@ use crate::queues::victims::Ground;
 
 /// Milliseconds after which a nominated job looks for nodes again, since a victim may never finish terminating.
 const NOMINATION_TIMEOUT: u64 = 60_000;
-/// Milliseconds for which jobs wait for a terminating pod before they evict others instead.
-const MAX_TERMINATION: u64 = 600_000;
+/// Milliseconds for which jobs wait for a terminating pod before they evict others instead. It outlasts a grace
+/// period of ten minutes.
+const MAX_TERMINATION: u64 = 660_000;
 
 /// A unit that starts when its victims have left. Its nodes take other pods only through a search.
 #[derive(Debug)]

@@ -113,7 +113,8 @@ pub struct Driver {
     reporting: FxHashMap<PodId, AfterReport>,
     evictions: JoinSet<(Eviction, Result<(), ApiError>)>,
     checks: JoinSet<TaskResult>,
-    group_records: JoinSet<TaskResult>,
+    /// Writes of the life cycle of gangs, and other writes to pods whose answer is not needed.
+    records: JoinSet<TaskResult>,
     group_conditions: JoinSet<(ConditionWrite, bool)>,
     /// At most one task, which returns the queues whose status it could not write.
     queue_statuses: JoinSet<Vec<Arc<str>>>,
@@ -149,7 +150,7 @@ impl Driver {
             reports: JoinSet::new(),
             evictions: JoinSet::new(),
             checks: JoinSet::new(),
-            group_records: JoinSet::new(),
+            records: JoinSet::new(),
             group_conditions: JoinSet::new(),
             queue_statuses: JoinSet::new(),
             scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
@@ -190,7 +191,7 @@ impl Driver {
                 Some(answer) = self.bindings.join_next() => self.on_task_done(answer),
                 Some(answer) = self.delegated.join_next() => self.on_task_done(answer),
                 Some(answer) = self.checks.join_next() => self.on_task_done(answer),
-                Some(answer) = self.group_records.join_next() => self.on_task_done(answer),
+                Some(answer) = self.records.join_next() => self.on_task_done(answer),
                 Some(answer) = self.questions.join_next() => self.on_question_done(answer),
                 Some(answer) = self.reports.join_next() => self.on_report_done(answer),
                 Some(answer) = self.evictions.join_next() => self.on_eviction_done(answer),
@@ -226,7 +227,7 @@ impl Driver {
         while let Some(answer) = self.bindings.try_join_next().or_else(|| self.delegated.try_join_next()) {
             self.on_task_done(answer);
         }
-        while let Some(answer) = self.checks.try_join_next().or_else(|| self.group_records.try_join_next()) {
+        while let Some(answer) = self.checks.try_join_next().or_else(|| self.records.try_join_next()) {
             self.on_task_done(answer);
         }
         while let Some(answer) = self.reports.try_join_next() {
@@ -411,10 +412,15 @@ impl Driver {
         {
             self.group_conditions.spawn(write.send(self.client.clone()));
         }
-        while self.group_records.len() < self.config.reports_in_flight.max(1)
+        while self.records.len() < self.config.reports_in_flight.max(1)
             && let Some(write) = self.model.pod_groups.records.start()
         {
-            spawn(&mut self.group_records, write.send(self.client.clone()).map(TaskResult::Recorded));
+            spawn(&mut self.records, write.send(self.client.clone()).map(TaskResult::Recorded));
+        }
+        while self.records.len() < self.config.reports_in_flight.max(1)
+            && let Some((pod, write)) = self.model.next_pod_write()
+        {
+            spawn(&mut self.records, write.send(self.client.clone(), pod).map(|()| TaskResult::Done));
         }
         while self.checks.len() < self.config.evictions_in_flight.max(1)
             && let Some(check) = self.model.next_check(now)

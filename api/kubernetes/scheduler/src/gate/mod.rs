@@ -10,6 +10,7 @@
 
 pub mod check;
 pub mod owners;
+pub mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::binding::Eviction;
 use crate::gate::owners::JobProgress;
+use crate::gate::writes::PodWrite;
 
 /// Ends of the messages of pods that may not evict. A scheduler that starts recognizes the second.
 const REFUSED: &str = "not eligible while the API server refuses the binding.";
@@ -80,6 +82,9 @@ pub struct Gate {
     pub claimants: FxHashSet<PodId>,
     pub failed_bindings: FxHashMap<PodId, BindingFailures>,
     pub failed_evictions: FxHashMap<PodId, EvictionFailures>,
+    /// The time at which the grace period of a terminating pod was last shortened.
+    pub hurried: FxHashMap<PodId, u64>,
+    pub unsent: BTreeMap<PodId, PodWrite>,
     pub timers: BTreeSet<(u64, Timer, PodId)>,
     /// By uid.
     pub jobs: FxHashMap<Arc<str>, JobRecord>,
@@ -117,6 +122,14 @@ impl Gate {
         if let Some(until) = self.failed_bindings.remove(&id).and_then(|failures| failures.paused_until) {
             self.timers.remove(&(until, Timer::EndOfPause, id));
         }
+    }
+
+    /// Drops what is known about a pod that is gone.
+    pub fn forget(&mut self, id: PodId) {
+        self.forget_claimant(id);
+        self.failed_evictions.remove(&id);
+        self.hurried.remove(&id);
+        self.unsent.remove(&id);
     }
 
     pub fn next_timer(&self) -> Option<u64> {

@@ -433,8 +433,7 @@ impl Model {
         }
         self.eviction_ended(id, now);
         self.pods.remove(&id);
-        self.gate.forget_claimant(id);
-        self.gate.failed_evictions.remove(&id);
+        self.gate.forget(id);
         self.queues.touch(id);
         self.leave_group(id, now);
         self.cluster.set_extended_claim(id, None);

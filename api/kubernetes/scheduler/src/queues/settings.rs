@@ -30,6 +30,8 @@ pub struct QueueSettings {
     pub rules: Rules,
     /// The pods of a gang that stays below its minimum are evicted.
     pub evicts_stale_gangs: bool,
+    /// The longest grace period of a borrower whose room another queue waits for.
+    pub max_grace_seconds: u64,
     /// Without it, only simulated nodes take fractions of GPUs.
     pub gpu_sharing: Option<SharingSettings>,
 }
@@ -68,6 +70,9 @@ impl QueueSettings {
             gpu_resources,
             rules,
             evicts_stale_gangs: has("stalegangeviction"),
+            max_grace_seconds: args
+                .number_in("maxGracePeriodSeconds", 1, i32::MAX.into())
+                .map_or(600, i64::unsigned_abs),
             gpu_sharing: SharingSettings::read(args.object("gpuSharing")),
         }
     }

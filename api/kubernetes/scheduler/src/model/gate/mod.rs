@@ -13,7 +13,12 @@ use kelson_wire::kube::Keyed;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY};
 use crate::gate::check::{Check, Objection};
+use crate::gate::writes::PodWrite;
 use crate::model::{Model, PodStage};
+use crate::view::PodView;
+
+/// Milliseconds after which a grace period that is still too long is shortened again.
+const HURRY_PERIOD: u64 = 60_000;
 
 impl Model {
     /// Queues evictions for a pod, or for the group with this queue entry. Returns false if the gate refuses them.
@@ -191,6 +196,22 @@ impl Model {
     /// Returns the next pod to evict. A pod is evicted for one other pod at a time.
     pub fn next_eviction(&mut self) -> Option<Eviction> {
         self.evictions.pop_front()
+    }
+
+    /// Shortens the grace periods with which borrowers would keep their room from another queue.
+    pub(super) fn hurry_borrowers(&mut self, now: u64) {
+        let Some(seconds) = self.extensions.queues().map(|settings| settings.max_grace_seconds) else { return };
+        for id in self.queues.core.lingering_borrowers(self.queues.epoch + now + 1000 * seconds) {
+            if self.gate.hurried.get(&id).is_none_or(|last| now >= last + HURRY_PERIOD) {
+                self.gate.hurried.insert(id, now);
+                self.gate.unsent.insert(id, PodWrite::GracePeriod(seconds));
+            }
+        }
+    }
+
+    pub fn next_pod_write(&mut self) -> Option<(Arc<PodView>, PodWrite)> {
+        let mut writes = std::iter::from_fn(|| self.gate.unsent.pop_first());
+        writes.find_map(|(id, write)| Some((self.pods.get(&id)?.view.clone(), write)))
     }
 
     /// Handles a victim that is deleted or terminating. The pod that preempted it can then preempt again.

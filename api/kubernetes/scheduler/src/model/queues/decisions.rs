@@ -53,6 +53,7 @@ impl Model {
             self.report_wait(*job, wait, &mut diagnoses, batch);
         }
         self.publish_nominations();
+        self.hurry_borrowers(now);
         self.release_partial_gangs(now);
         self.update_queues(now);
     }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Kind, World, owned_by};
+use crate::gate::writes::PodWrite;
 
 /// Keeps one replica of 8 GPUs in existence, as a ReplicaSet would.
 fn run_with_replica(world: &mut World, queue: &str, seconds: u64) -> String {
@@ -157,6 +158,26 @@ fn a_claimant_turns_to_other_victims_if_its_node_dies_or_its_victim_is_overdue()
         world.run(if is_dead { 2 } else { 25 });
         assert_eq!(world.evicted.len(), 2);
         assert!(![&*node, ""].contains(&world.nominated("owner")));
+    }
+}
+
+#[test]
+fn a_long_grace_period_is_shortened_if_it_keeps_borrowed_room_from_another_queue() {
+    for (queue, grace_seconds, is_deleted, writes) in
+        [("guests", 86_400, false, 2), ("guests", 86_400, true, 2), ("guests", 600, false, 0), ("b", 86_400, true, 0)]
+    {
+        let mut world = World::new(1);
+        world.grace_seconds = grace_seconds;
+        world.pod("slow", queue, 8, "n0", json!({}));
+        if is_deleted {
+            world.terminate("slow");
+        }
+        world.run(2);
+        assert!(world.pod_writes.is_empty(), "no queue waits");
+        world.pod("owner", "a", 8, "", json!({}));
+        world.run(100);
+        assert_eq!(world.nominated("owner"), "n0");
+        assert_eq!(world.pod_writes, vec![("slow".to_string(), PodWrite::GracePeriod(600)); writes], "{queue}");
     }
 }
 

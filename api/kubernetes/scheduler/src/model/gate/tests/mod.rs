@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use crate::binding::{BindingResult, PodBinding};
 use crate::configuration::{KIND, VERSION, read_extended};
 use crate::gate::check::{Check, Objection};
+use crate::gate::writes::PodWrite;
 use crate::model::Model;
 use crate::model::group_life::date;
 use crate::settings::Settings;
@@ -61,6 +62,8 @@ struct World {
     /// With 0, an evicted pod is gone at once. Otherwise it stays.
     grace_seconds: u64,
     evicted: Vec<String>,
+    /// They have no effect.
+    pod_writes: Vec<(String, PodWrite)>,
     /// Milliseconds since 1970.
     time: u64,
 }
@@ -89,6 +92,7 @@ impl World {
             undeletable: BTreeSet::new(),
             grace_seconds: 0,
             evicted: Vec::new(),
+            pod_writes: Vec::new(),
             time: EPOCH,
         };
         (0..nodes).for_each(|at| world.node(&format!("n{at}")));
@@ -217,6 +221,9 @@ impl World {
                 json!({"type": new.kind, "status": new.status, "observedGeneration": new.observed_generation});
             self.patch(Kind::Group, &write.group.meta().name, json!({"status": {"conditions": [condition]}}));
             self.model.pod_groups.conditions.finish(&write, true);
+        }
+        while let Some((pod, write)) = self.model.next_pod_write() {
+            self.pod_writes.push((pod.meta().name.to_string(), write));
         }
         for (name, status) in self.model.queue_statuses(self.now()) {
             self.patch(Kind::Queue, &name, json!({"status": status}));

@@ -199,7 +199,10 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
 }
 
 /// Merges fields into the status of a pod, unless another pod has taken its name.
-async fn patch_status(client: &Client, pod: &PodView, status: Value) -> Result<(), ApiError> {
+///
+/// # Errors
+/// Returns the error of the API server.
+pub async fn patch_status(client: &Client, pod: &PodView, status: Value) -> Result<(), ApiError> {
     let meta = pod.meta();
     let patch = json!({"metadata": {"uid": &*meta.uid}, "status": status});
     client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await

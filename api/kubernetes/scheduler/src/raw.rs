@@ -232,6 +232,7 @@ pub struct Condition<'a> {
     pub status: Text<'a>,
     pub reason: Text<'a>,
     pub message: Text<'a>,
+    pub last_transition_time: Option<Text<'a>>,
 }
 
 #[json_view]

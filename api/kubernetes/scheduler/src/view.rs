@@ -23,6 +23,8 @@ use crate::{convert, devices, pod_constraints, raw, volumes};
 
 /// Reason of the condition `DisruptionTarget` of a preempted pod.
 pub const PREEMPTED: &str = "PreemptionByScheduler";
+/// Condition of a waiting pod whose gang runs in part. Not every gang has an object that the scheduler may write.
+pub const INTERRUPTED: &str = "kelson.dev/GangInterrupted";
 
 /// Start of the provider ID of most simulated nodes.
 const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
@@ -40,6 +42,8 @@ pub struct Condition {
     pub status: Box<str>,
     pub reason: Box<str>,
     pub message: Box<str>,
+    /// The time of the condition [`INTERRUPTED`] if that is true, in milliseconds since 1970.
+    pub interrupted: Option<u64>,
 }
 
 /// A pod.
@@ -155,11 +159,13 @@ impl PodView {
             return;
         }
         let condition = status.conditions.iter().find(|one| one.kind == "PodScheduled" && one.status != "True");
+        let interruption = status.conditions.iter().find(|one| one.kind == INTERRUPTED && one.status == "True");
         self.condition = condition.map(|one| {
             Box::new(Condition {
                 status: one.status.as_str().into(),
                 reason: one.reason.as_str().into(),
                 message: one.message.as_str().into(),
+                interrupted: interruption.and_then(|one| one.last_transition_time.as_deref()).map(millis),
             })
         });
     }

@@ -1,12 +1,14 @@
 //! Writes to pods that bring a wait to its end.
 
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
-use kelson_wire::kube::{ApiError, Client, Gvr, Keyed};
+use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, timestamp};
 use serde_json::json;
 
+use crate::binder;
 use crate::retry::retry;
-use crate::view::PodView;
+use crate::view::{INTERRUPTED, PodView};
 
 /// Number of requests for a write without a definite answer.
 const MAX_ATTEMPTS: u32 = 8;
@@ -15,6 +17,8 @@ const MAX_ATTEMPTS: u32 = 8;
 pub enum PodWrite {
     /// Shortens the grace period of a terminating pod to these seconds.
     GracePeriod(u64),
+    /// Records on a waiting pod since when its gang runs in part, in milliseconds since 1970. `None` ends that.
+    Interruption(Option<u64>),
 }
 
 impl PodWrite {
@@ -31,6 +35,15 @@ impl PodWrite {
             PodWrite::GracePeriod(seconds) => {
                 let options = json!({"gracePeriodSeconds": seconds, "preconditions": {"uid": &*meta.uid}});
                 client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await
+            }
+            PodWrite::Interruption(since) => {
+                let time = |since: u64| timestamp::format(UNIX_EPOCH + Duration::from_millis(since));
+                let condition = json!({
+                    "type": INTERRUPTED,
+                    "status": if since.is_some() { "True" } else { "False" },
+                    "lastTransitionTime": since.map_or_else(timestamp::now, time),
+                });
+                binder::patch_status(client, pod, json!({"conditions": [condition]})).await
             }
         }
     }

@@ -11,6 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use crate::binding::{BindingResult, EvictionCause, PodBinding};
+use crate::gate::writes::PodWrite;
 use crate::model::Model;
 use crate::{Features, Settings, configuration};
 
@@ -173,6 +174,15 @@ impl World {
             self.edit_group(&write.group.meta().name, |group| group["status"]["conditions"] = json!([condition]));
             self.model.pod_groups.conditions.finish(&write, true);
         }
+        while let Some((pod, PodWrite::Interruption(since))) = self.model.next_pod_write() {
+            let time = timestamp::format(UNIX_EPOCH + Duration::from_millis(since.unwrap_or(self.now)));
+            let status = if since.is_some() { "True" } else { "False" };
+            let conditions = json!([
+                {"type": "PodScheduled", "status": "False"},
+                {"type": crate::view::INTERRUPTED, "status": status, "lastTransitionTime": time},
+            ]);
+            self.edit_pod(&pod.meta().name, |pod| pod["status"]["conditions"] = conditions);
+        }
         while let Some(eviction) = self.model.next_eviction() {
             self.evicted.push(eviction.cause);
             self.replace(&eviction.victim.meta().name);
@@ -310,6 +320,21 @@ fn a_member_that_is_always_refused_backs_off_and_its_gang_is_released_in_the_end
         world.finish_step();
     }
     assert_eq!((world.now, world.evicted), (300_000 + STEP, vec![EvictionCause::PartialGang]));
+}
+
+#[test]
+fn restarts_neither_prolong_nor_shorten_the_time_for_which_a_gang_runs_in_part() {
+    let mut world = World::new(2, evicting_profile());
+    world.add_gang("g", 2, 0, "single");
+    world.run(2);
+    world.lose_node("0");
+    for _ in 0..300_000 / STEP {
+        world.run(1);
+        world.restart();
+    }
+    assert!(world.evicted.is_empty());
+    world.run(1);
+    assert_eq!(world.evicted, [EvictionCause::PartialGang]);
 }
 
 #[test]

@@ -6,6 +6,7 @@ use kelson_sched::{ClusterEvents, FilterSet, GroupFailure, GroupPreemption, Grou
 use rustc_hash::FxHashMap;
 
 use crate::binding::{BatchResult, EvictionCause, UNSCHEDULABLE};
+use crate::gate::writes::PodWrite;
 use crate::model::{Model, SCHEDULER_ERROR};
 use crate::pod_groups::messages::{GROUP_UNSCHEDULABLE, shortfall};
 use crate::pod_groups::status::SCHEDULED;
@@ -215,15 +216,29 @@ impl Model {
         let Some(group) = self.pod_groups.get(entry) else { return false };
         let Some(timeout) = self.group_settings(group).partial_timeout else { return false };
         let members = self.live_members(group);
+        let record_on = |id: &PodId| Some((*id, self.pods.get(id)?.view.condition.as_ref()?.interrupted?));
+        let (carrier, shown) = group.waiting.iter().find_map(record_on).unzip();
+        let restored = shown.filter(|_| group.reached_minimum.is_none() && group.partial_record.is_none());
         let is_partial = (1..self.gang_minimum(group).min(group.running_minimum())).contains(&members.len())
             && !group.life.is_growing
-            && (group.reached_minimum.is_some() || self.was_interrupted(group, &members));
+            && (group.reached_minimum.is_some() || restored.is_some() || self.was_interrupted(group, &members));
         let is_making_room = group.waiting.iter().any(|id| self.cluster.nominated(*id).is_some());
         let bound: Vec<PodId> = members.into_iter().filter(|id| group.bound.contains(id)).collect();
 
         let Some(group) = self.pod_groups.get_mut(entry) else { return false };
-        group.partial_since = (is_partial && !bound.is_empty()).then(|| group.partial_since.unwrap_or(now));
-        let is_overdue = group.partial_since.is_some_and(|since| now.saturating_sub(since) >= timeout);
+        if is_partial && restored.is_some() {
+            group.reached_minimum = Some(group.minimum());
+        }
+        let time = self.queues.epoch + now;
+        let since = (is_partial && !bound.is_empty()).then(|| group.partial_since.or(restored).unwrap_or(time));
+        group.partial_since = since;
+        if let Some(carrier) = carrier.or(group.waiting.first().copied()) {
+            let written = group.partial_record.replace((carrier, since)).filter(|(id, _)| *id == carrier);
+            if written.map_or(shown, |(_, since)| since) != since {
+                self.gate.unsent.insert(carrier, PodWrite::Interruption(since));
+            }
+        }
+        let is_overdue = since.is_some_and(|since| time.saturating_sub(since) >= timeout);
         if is_overdue && !is_making_room {
             self.evict(entry, &bound, EvictionCause::PartialGang, now);
         }

@@ -65,8 +65,10 @@ pub struct Group {
     pub priority: Option<i32>,
     /// The minimum that the gang was placed with or has reached, less the members that have succeeded since.
     pub reached_minimum: Option<usize>,
-    /// Time of the first attempt since the gang has run in part.
+    /// Time of the first attempt since the gang has run in part, in milliseconds since 1970.
     pub partial_since: Option<u64>,
+    /// The waiting pod that records `partial_since`, and the value that it has or is about to get.
+    pub partial_record: Option<(PodId, Option<u64>)>,
     /// Number of pods that are being evicted for the group.
     pub victims: u32,
     /// The subgroups with the levels of their topologies. It is reset when the PodGroup or a Topology changes.

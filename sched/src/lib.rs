@@ -65,6 +65,7 @@ pub use index::search::SearchWork;
 pub use nodes::ledger::NodeId;
 pub use nodes::selector::{NodeSelectorTerm, Operator, Requirement};
 pub use nodes::taint::{Taint, TaintEffect, Toleration, TolerationOperator};
+pub use packing::packer::PackingForecast;
 pub use packing::settings::PackingSettings;
 pub use parallel::pool::MAX_WORKERS;
 pub use pods::class::{Pod, PodClass};

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::nodes::ledger::NodeId;
+use crate::packing::packer::PackingForecast;
 use crate::packing::settings::PackingSettings;
 use crate::pods::class::Pod;
 
@@ -9,6 +10,11 @@ impl Cluster {
     /// Enables `GPUPacking` in the profile with this index. Call it before the first pod is added.
     pub fn enable_packing(&mut self, profile: usize, settings: PackingSettings) {
         self.worker.packing.enable(profile, settings);
+    }
+
+    /// Returns the forecast that the latest decision or explanation has used. `None` if the profile does not pack.
+    pub fn packing_forecast(&self, profile: usize) -> Option<PackingForecast> {
+        self.worker.packing.forecast(profile)
     }
 
     /// Like [`Cluster::place_batch`], in the order that the plugin chooses.

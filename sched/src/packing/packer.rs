@@ -18,6 +18,7 @@ use crate::packing::prospects::{KindNeeds, Prospects};
 use crate::packing::settings::PackingSettings;
 use crate::packing::shape::PodShape;
 use crate::pods::class::PodClass;
+use crate::pods::template::PodTemplate;
 use crate::state::ClusterState;
 
 /// The most frequent shapes form the forecast.
@@ -28,6 +29,17 @@ const MAX_FORECAST_AGE: u64 = 512;
 /// Added to the supply of each shape for each node, in thousandths of a GPU. It limits the weight of a shape that fits
 /// almost nowhere.
 const MIN_SUPPLY: f64 = 40.0;
+
+/// The pods for which `GPUPacking` keeps GPUs usable.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PackingForecast {
+    /// The first pod of each frequent shape. The weights add up to 1.
+    pub pods: Vec<(Arc<PodTemplate>, f64)>,
+    /// Mean requests for each thousandth of a GPU.
+    pub milli_cpu_per_gpu: f64,
+    pub memory_per_gpu: f64,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct PackedNode {
@@ -84,6 +96,12 @@ impl Packer {
     /// Returns numbers that rise when kinds and when prospects change without an entry in a journal.
     pub fn versions(&self) -> (u64, u64) {
         (self.kinds_version, self.forecast_version)
+    }
+
+    pub fn describe_forecast(&self) -> PackingForecast {
+        let Forecast { ref pods, milli_cpu_per_gpu, memory_per_gpu } = self.forecast;
+        let pods = self.expected.iter().zip(pods).map(|(seen, pod)| (seen.class.template().clone(), pod.weight));
+        PackingForecast { pods: pods.collect(), milli_cpu_per_gpu, memory_per_gpu }
     }
 
     /// Returns a node with its kind. `None` if it has no GPUs.

@@ -7,7 +7,7 @@ use rustc_hash::FxHashMap;
 use crate::nodes::ledger::NodeId;
 use crate::packing::bound::PodCosts;
 use crate::packing::fragmentation::PlacementCost;
-use crate::packing::packer::Packer;
+use crate::packing::packer::{Packer, PackingForecast};
 use crate::packing::settings::PackingSettings;
 use crate::packing::shape::PodShape;
 use crate::pods::class::PodClass;
@@ -60,6 +60,10 @@ impl PackingPlugins {
 
     pub fn packers(&mut self) -> impl Iterator<Item = &mut Packer> {
         self.0.iter_mut().flatten().map(|plugin| plugin.packer.get_mut().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn forecast(&self, profile: usize) -> Option<PackingForecast> {
+        Some(self.0.get(profile)?.as_ref()?.packer().describe_forecast())
     }
 
     pub fn is_empty(&self) -> bool {

@@ -5,6 +5,7 @@ mod close_calls;
 mod generate;
 mod work;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kelson_sched::{
@@ -25,8 +26,19 @@ const NODES: usize = 300;
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Oracle {
     Naive,
+    NaiveWithPacking,
     Scan,
     ScanWithPacking,
+}
+
+impl Oracle {
+    fn is_naive(self) -> bool {
+        matches!(self, Oracle::Naive | Oracle::NaiveWithPacking)
+    }
+
+    fn packs(self) -> bool {
+        matches!(self, Oracle::NaiveWithPacking | Oracle::ScanWithPacking)
+    }
 }
 
 struct World {
@@ -46,11 +58,11 @@ impl World {
         let mut naive = Naive::default();
         naive.profiles = vec![Profile::default(), most_allocated, random::profile::profile(&mut rng)];
         naive.gear.classes.insert("gpu".into(), DeviceClass::default());
-        let is_old = oracle != Oracle::Naive && seed % 3 == 2;
+        let is_old = !oracle.is_naive() && seed % 3 == 2;
         let cluster = |workers| {
             let rules = if is_old { ReleaseRules::of(33) } else { ReleaseRules::default() };
             let mut cluster = Cluster::with_profiles(workers, seed, naive.profiles.clone()).with_rules(rules);
-            if oracle == Oracle::ScanWithPacking {
+            if oracle.packs() {
                 cluster.enable_packing(0, PackingSettings::default());
             }
             naive.gear.apply_to(&mut cluster);
@@ -58,7 +70,7 @@ impl World {
         };
         let tested = [true, false].map(|is_enabled| cluster(workers).with_vector_instructions(is_enabled));
         let follower = Pair { core: cluster(1), naive, templates: Vec::new(), next_pod: 0, roomy: false };
-        let style = Style { is_round: seed.is_multiple_of(2), shares_gpus: oracle != Oracle::Naive };
+        let style = Style { is_round: seed.is_multiple_of(2), shares_gpus: !oracle.is_naive() };
         let mut world = World { rng, oracle, style, tested, follower, running: Vec::new() };
         for at in 0..NODES {
             world.put_node(at);
@@ -87,7 +99,7 @@ impl World {
 
     /// Binds pods without a check, so some nodes are overcommitted.
     fn add_load(&mut self, at: usize) {
-        let (pods, size) = if self.oracle == Oracle::Naive { (1, 3) } else { (self.rng.random_range(1..4), 1) };
+        let (pods, size) = if self.oracle.is_naive() { (1, 3) } else { (self.rng.random_range(1..4), 1) };
         for _ in 0..pods {
             let id = self.next_id();
             let template = Arc::new(self.style.plain_pod(&mut self.rng, size));
@@ -119,7 +131,7 @@ impl World {
     /// Returns a new pod as each cluster knows it.
     fn submit(&mut self) -> [Pod; 3] {
         let id = self.next_id();
-        let is_packed = self.oracle == Oracle::ScanWithPacking;
+        let is_packed = self.oracle.packs();
         let profile = if is_packed { 0 } else { pick(&mut self.rng, &[0, 0, 1, 2]) };
         let mut template = PodTemplate { profile, ..self.style.pod(&mut self.rng) };
         let wants_gpus = self.rng.random_bool(if is_packed { 0.8 } else { 0.3 });
@@ -160,10 +172,17 @@ impl World {
     fn check(&mut self, pod: &Pod, node: Option<NodeId>) {
         let template = pod.class.template();
         let Pair { core, naive, .. } = &mut self.follower;
-        let best: Vec<NodeId> = if self.oracle == Oracle::Naive {
-            let (scores, weights) = (naive.scores(template), naive.profile(template).weights);
-            let most = scores.values().map(|scores| scores.total(&weights)).max();
-            let best = scores.iter().filter(|(_, scores)| Some(scores.total(&weights)) == most);
+        let best: Vec<NodeId> = if self.oracle.is_naive() {
+            let totals: BTreeMap<Arc<str>, i64> = if self.oracle.packs() {
+                // This brings the forecast up to date.
+                core.explain_pod(pod);
+                naive.packed_totals(template, &core.packing_forecast(0).unwrap())
+            } else {
+                let weights = naive.profile(template).weights;
+                naive.scores(template).into_iter().map(|(name, scores)| (name, scores.total(&weights))).collect()
+            };
+            let most = totals.values().max();
+            let best = totals.iter().filter(|(_, total)| Some(*total) == most);
             best.map(|(name, _)| core.node(name).unwrap()).collect()
         } else {
             core.explain_pod(pod).best
@@ -172,7 +191,7 @@ impl World {
         let Some(node) = node else { return };
         assert_eq!(core.schedule_on(pod, [node]), Some(node));
         self.running.push(pod.id);
-        if self.oracle == Oracle::Naive {
+        if self.oracle.is_naive() {
             let name = core.node_name(node).clone();
             self.follower.hold(pod, &name, template);
         }
@@ -198,6 +217,12 @@ fn run(oracle: Oracle, clusters: u64, batches: usize) {
 #[ignore = "slow; `make test-long` runs it"]
 fn each_decision_has_the_best_score_of_the_naive_model() {
     run(Oracle::Naive, 1, 3);
+}
+
+#[test]
+#[ignore = "slow; `make test-long` runs it"]
+fn each_decision_with_packing_has_the_best_score_of_the_naive_model() {
+    run(Oracle::NaiveWithPacking, 1, 3);
 }
 
 #[test]

@@ -127,7 +127,7 @@ impl Naive {
         self.profile(pod).filters.contains(Filter::DynamicResources)
     }
 
-    fn claims_of(&self, pod: &PodTemplate) -> Vec<(Key, &ResourceClaim)> {
+    pub(super) fn claims_of(&self, pod: &PodTemplate) -> Vec<(Key, &ResourceClaim)> {
         let mut claims: Vec<(Key, &ResourceClaim)> = Vec::new();
         for used in &pod.claims {
             if let PodResourceClaim::Named(name) | PodResourceClaim::Generated { claim: name, .. } = used {

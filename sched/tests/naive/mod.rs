@@ -14,6 +14,7 @@ use crate::random::disks::Disks;
 mod devices;
 mod disks;
 mod others;
+mod packing;
 mod preemption;
 
 #[derive(Default)]
@@ -71,8 +72,8 @@ impl Naive {
         self.on(node).map(of).sum()
     }
 
-    /// Returns the reasons of the first filter that rejects. Empty if the node is feasible.
-    fn reject(&self, pod: &PodTemplate, node: &NodeSpec) -> Vec<String> {
+    /// Like `reject`, for the first filters, which do not depend on other pods.
+    fn bar(&self, pod: &PodTemplate, node: &NodeSpec) -> Vec<String> {
         let profile = self.profile(pod);
         let on = |filter| profile.filters.contains(filter);
         let cordon =
@@ -104,6 +105,17 @@ impl Naive {
         if on(Filter::NodeAffinity) && (!selected || !required) {
             return vec!["node(s) didn't match Pod's node affinity/selector".into()];
         }
+        Vec::new()
+    }
+
+    /// Returns the reasons of the first filter that rejects. Empty if the node is feasible.
+    fn reject(&self, pod: &PodTemplate, node: &NodeSpec) -> Vec<String> {
+        let barred = self.bar(pod, node);
+        if !barred.is_empty() {
+            return barred;
+        }
+        let profile = self.profile(pod);
+        let on = |filter| profile.filters.contains(filter);
         let taken: Vec<&HostPort> = self.on(node).flat_map(|other| &other.host_ports).collect();
         if on(Filter::NodePorts) && pod.host_ports.iter().any(|port| taken.iter().any(|other| conflict(port, other))) {
             return vec!["node(s) didn't have free ports for the requested pod ports".into()];

@@ -54,6 +54,8 @@ pub struct PodState {
     pub node: String,
     pub nominated: String,
     pub is_terminating: bool,
+    /// That of its deletion.
+    pub grace_seconds: Option<u64>,
     pub evicted_for: Option<Cause>,
 }
 
@@ -81,6 +83,7 @@ impl PodState {
             node: text(pod, "/spec/nodeName"),
             nominated: text(pod, "/status/nominatedNodeName"),
             is_terminating: pod["metadata"]["deletionTimestamp"].is_string(),
+            grace_seconds: pod["metadata"]["deletionGracePeriodSeconds"].as_u64(),
             evicted_for: condition(pod, "DisruptionTarget").map(cause),
         }
     }
@@ -178,7 +181,7 @@ impl Cluster {
         self.scheduler = Some(tokio::spawn(run));
     }
 
-    async fn kill_scheduler(&mut self) {
+    pub async fn kill_scheduler(&mut self) {
         if let Some(task) = self.scheduler.take() {
             task.abort();
             assert!(task.await.is_err_and(|error| error.is_cancelled()));

@@ -1,10 +1,11 @@
 //! Generated histories of the scheduler's queues beside the Job and ReplicaSet controllers, through the API. They have
 //! refused bindings, lost nodes, and schedulers that are killed.
 //!
-//! 1. Another queue reclaims no pod within a quota, and ends no workload by moving it.
+//! 1. Another queue reclaims no pod or gang within a quota, and ends no Job by moving or reclaiming it.
 //! 2. No pod is evicted for one that cannot be bound.
-//! 3. A restart causes no further eviction, and keeps the nominations.
+//! 3. A restart causes no further eviction, and keeps the nominations, also against a stronger job.
 //! 4. Evictions stop when arrivals do.
+//! 5. No borrower keeps its room for more than ten minutes.
 
 mod cluster;
 
@@ -43,6 +44,14 @@ enum Arrival {
     RefusedOwner,
 }
 
+#[derive(Clone, Copy)]
+struct Size {
+    pods: u64,
+    /// Of each pod.
+    gpus: u64,
+    minimum: u64,
+}
+
 struct History {
     seed: u64,
     random: StdRng,
@@ -56,6 +65,12 @@ struct History {
     evicted: BTreeSet<String>,
     refused_uids: BTreeSet<String>,
     failed_jobs: BTreeSet<String>,
+    gangs: BTreeSet<String>,
+    /// The pods that ran when their queue was last at rest within its quota. No kubelet writes the times of starts, so
+    /// a restarted scheduler does not know them.
+    seniors: BTreeSet<String>,
+    /// The workloads that have lost a pod to anything but reclaim.
+    harmed: BTreeSet<String>,
     last_move: Option<Instant>,
     /// Terminating pods stay.
     is_slow: bool,
@@ -76,6 +91,9 @@ impl History {
             evicted: BTreeSet::new(),
             refused_uids: BTreeSet::new(),
             failed_jobs: BTreeSet::new(),
+            gangs: BTreeSet::new(),
+            seniors: BTreeSet::new(),
+            harmed: BTreeSet::new(),
             last_move: None,
             is_slow: false,
             names: 0,
@@ -114,7 +132,8 @@ impl History {
         self.log.push(format!("{name} is lost"));
         self.cluster.delete(&Gvr::NODES, &name).await;
         self.look().await;
-        for (pod, _) in self.pods.iter().filter(|(_, pod)| pod.node == name) {
+        for (pod, state) in self.pods.iter().filter(|(_, pod)| pod.node == name) {
+            self.harmed.insert(state.workload.clone());
             self.cluster.end_pod(pod).await;
         }
         self.settle(QUIET).await;
@@ -144,12 +163,19 @@ impl History {
             (Gvr::JOBS, json!({"backoffLimit": 0, "podFailurePolicy": ignore})),
             (Gvr::PODS, json!({})),
         ];
-        let (gvr, mut spec) = match arrival {
+        let kind = match arrival {
             Arrival::First => kinds[self.seed as usize % kinds.len()].clone(),
-            Arrival::Borrower => (Gvr::REPLICA_SETS, json!({})),
+            Arrival::Borrower => kinds[self.seed as usize % 2].clone(),
             _ => self.pick(&kinds),
         };
         let minimum = self.pick(&[1, pods]);
+        let minimum = if arrival == Arrival::Borrower { 1 } else { minimum };
+        self.create(name, queue, kind, Size { pods, gpus, minimum }).await;
+    }
+
+    async fn create(&mut self, name: String, queue: &str, (gvr, mut spec): (Gvr, Value), size: Size) {
+        let Size { pods, gpus, minimum } = size;
+        self.gangs.extend((gvr == Gvr::JOBS && minimum > 1).then(|| name.clone()));
         self.log.push(format!("{} {name} in {queue}: {pods} x {gpus} GPUs, minimum {minimum}, {spec}", gvr.kind));
 
         let mut template = cluster::pod(&name, queue, gpus);
@@ -190,6 +216,7 @@ impl History {
             {
                 self.log.push(format!("  {name} is evicted from {}: {cause:?}", pod.node));
                 self.check_eviction(pod, cause);
+                self.harmed.extend((cause != Cause::Reclaim).then(|| pod.workload.clone()));
             }
             if !self.is_slow {
                 self.last_move = (pod.evicted_for == Some(Cause::Move)).then(Instant::now).or(self.last_move);
@@ -203,6 +230,12 @@ impl History {
         let used: u64 = self.recent.values().filter(|other| other.queue == pod.queue).map(|other| other.gpus).sum();
         let is_within_quota = QUOTAS.iter().any(|(queue, quota)| *queue == pod.queue && used <= *quota);
         self.check(cause != Cause::Reclaim || !is_within_quota, "a pod within its quota is reclaimed");
+        let members = || self.recent.iter().filter(|(_, other)| other.workload == pod.workload);
+        let is_gang = self.gangs.contains(&pod.workload) && members().count() > 1;
+        let is_senior_gang = is_gang && members().all(|(name, _)| self.seniors.contains(name));
+        let left = used - members().map(|(_, other)| other.gpus).sum::<u64>();
+        let falls_short = QUOTAS.iter().any(|(queue, quota)| *queue == pod.queue && left < *quota);
+        self.check(cause != Cause::Reclaim || !is_senior_gang || !falls_short, "a gang within its quota is reclaimed");
         self.check(cause != Cause::Move || pod.has_owner, "a pod without an owner is moved");
     }
 
@@ -233,7 +266,10 @@ impl History {
         };
         self.wait_for("evictions do not stop", is_quiet).await;
 
-        for job in self.cluster.failed_jobs().await {
+        let failed_jobs = self.cluster.failed_jobs().await;
+        self.look().await;
+        for job in failed_jobs {
+            self.check(self.harmed.contains(&job), &format!("reclaim has failed the Job {job}"));
             let is_lost = |(name, pod): &(&String, &PodState)| {
                 pod.workload == job && self.pods.get(*name).is_none_or(|now| now.is_terminating)
             };
@@ -249,6 +285,54 @@ impl History {
             self.failed_jobs.insert(job);
         }
         self.recent.retain(|name, _| self.pods.get(name).is_some_and(|pod| !pod.is_terminating));
+        for (queue, quota) in QUOTAS {
+            let running = || self.recent.iter().filter(|(_, pod)| pod.queue == queue);
+            if running().map(|(_, pod)| pod.gpus).sum::<u64>() <= quota {
+                self.seniors.extend(running().map(|(name, _)| name.clone()));
+            }
+        }
+    }
+
+    async fn restart_scheduler(&mut self) {
+        self.seniors.clear();
+        self.cluster.restart_scheduler().await;
+    }
+
+    /// Lists the nominated pods with their nodes.
+    fn nominations(&self) -> Vec<(String, String)> {
+        let waiting = self.pods.iter().filter(|(_, pod)| pod.node.is_empty() && !pod.nominated.is_empty());
+        waiting.map(|(name, pod)| (name.clone(), pod.nominated.clone())).collect()
+    }
+
+    /// A scheduler that forgets the nominations mostly makes the same ones again. It does not if a job of higher
+    /// priority has arrived while none ran. Call it while the victims terminate.
+    async fn restart_with_rival(&mut self) {
+        let before = self.nominations();
+        let Some(nominee) = before.first().map(|(name, _)| self.pods[name].clone()) else { return };
+        self.cluster.kill_scheduler().await;
+        let name = self.name("rival");
+        self.log.push(format!("the scheduler restarts with {name}, and the nominations {before:?}"));
+        let mut rival = cluster::pod(&name, &nominee.queue, nominee.gpus);
+        rival["spec"]["priorityClassName"] = json!("build-preemptible");
+        self.cluster.create(&Gvr::PODS, rival["metadata"].take(), rival["spec"].take()).await;
+        self.restart_scheduler().await;
+        self.settle(QUIET).await;
+        let after = self.nominations();
+        let is_kept = |one: &(String, String)| after.contains(one) || self.pods[&one.0].node == one.1;
+        self.check(before.iter().all(is_kept), &format!("a restart with a rival leaves the nominations {after:?}"));
+        self.cluster.delete(&Gvr::PODS, &name).await;
+    }
+
+    /// Waits until the guests that another queue waits for have at most ten minutes left.
+    async fn check_grace_periods(&mut self) {
+        let are_short = |history: &History, _: bool| {
+            let pods = || history.pods.values();
+            let is_awaited =
+                |node: &str| pods().any(|one| one.node.is_empty() && one.nominated == node && one.queue != "guests");
+            let mut lingering = pods().filter(|pod| pod.queue == "guests" && pod.grace_seconds > Some(600));
+            !lingering.any(|pod| is_awaited(&pod.node))
+        };
+        self.wait_for("a borrower keeps its long grace period", are_short).await;
     }
 
     /// Restarts the scheduler while the victims of a new workload terminate.
@@ -261,24 +345,22 @@ impl History {
         self.submit(Arrival::Owner).await;
         self.settle(QUIET).await;
         self.settle(LONG_QUIET).await;
-        let nominations = |history: &History| -> Vec<(String, String)> {
-            let waiting = history.pods.iter().filter(|(_, pod)| pod.node.is_empty() && !pod.nominated.is_empty());
-            waiting.map(|(name, pod)| (name.clone(), pod.nominated.clone())).collect()
-        };
-        let before = (self.evicted.len(), nominations(self));
+        self.check_grace_periods().await;
+        let before = (self.evicted.len(), self.nominations());
         let age_before = self.last_move.map(|at| at.elapsed());
         self.log.push(format!("the scheduler restarts, with the nominations {:?}", before.1));
-        self.cluster.restart_scheduler().await;
+        self.restart_scheduler().await;
         self.settle(LONG_QUIET).await;
         let ages = age_before.zip(self.last_move.map(|at| at.elapsed()));
         if ages.is_none_or(|(before, after)| after < NEXT_MOVES.start || before > NEXT_MOVES.end) {
             self.check(self.evicted.len() == before.0, "a restart causes further evictions");
-            let after = nominations(self);
+            let after = self.nominations();
             self.check(
                 before.1.iter().all(|one| after.contains(one)),
                 &format!("a restart leaves the nominations {after:?}"),
             );
         }
+        self.restart_with_rival().await;
         self.is_slow = false;
     }
 
@@ -295,7 +377,7 @@ impl History {
                     self.submit(Arrival::Large).await;
                     self.look().await;
                     self.log.push("the scheduler is killed at work".into());
-                    self.cluster.restart_scheduler().await;
+                    self.restart_scheduler().await;
                 }
                 4..8 => self.submit(Arrival::Small).await,
                 _ => self.submit(Arrival::Large).await,
@@ -331,6 +413,32 @@ async fn evictions_keep_their_invariants_in_a_history_that_begins_with_a_job() {
 #[tokio::test]
 async fn evictions_keep_their_invariants_in_a_history_that_begins_with_a_replica_set() {
     assert!(play(1..2).await > 0);
+}
+
+#[tokio::test]
+async fn a_job_without_retries_survives_reclaim_and_its_claimant_survives_a_restart() {
+    let mut history = History::new(0).await;
+    let job = (Gvr::JOBS, json!({"backoffLimit": 0}));
+    history.create("borrower".into(), "guests", job, Size { pods: 3, gpus: 8, minimum: 1 }).await;
+    let running = |history: &History| {
+        let runs = |pod: &&PodState| pod.workload == "borrower" && !pod.node.is_empty() && !pod.is_terminating;
+        history.pods.values().filter(runs).count()
+    };
+    history.wait_for("the borrower does not start", |history, _| running(history) == 3).await;
+
+    history.is_slow = true;
+    history.create("owner".into(), "a", (Gvr::PODS, json!({})), Size { pods: 1, gpus: 8, minimum: 1 }).await;
+    history.wait_for("no borrower is evicted", |history, _| running(history) == 2).await;
+    history.check_grace_periods().await;
+    assert_eq!(history.nominations().len(), 1);
+    history.restart_with_rival().await;
+
+    history.is_slow = false;
+    history.wait_for("the owner does not start", |history, _| !history.pods["owner"].node.is_empty()).await;
+    history.cluster.delete(&Gvr::PODS, "owner").await;
+    history.wait_for("the borrower does not come back", |history, _| running(history) == 3).await;
+    history.settle(QUIET).await;
+    history.cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

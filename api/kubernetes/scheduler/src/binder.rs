@@ -149,24 +149,29 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         patched => patched?,
     }
     if eviction.is_uncounted {
-        untrack(client, &eviction.victim).await?;
+        set_tracked(client, &eviction.victim, false).await?;
     }
     let options = json!({ "preconditions": { "uid": &*meta.uid } });
     match client.delete(&Gvr::PODS, &meta.namespace, &meta.name, &options).await {
         Err(error) if error.is_not_found() => Ok(()),
+        Err(error) if eviction.is_uncounted => {
+            // The Job would miss the success of a pod that runs on. One that terminates takes no new finalizer.
+            set_tracked(client, &eviction.victim, true).await.and(Err(error))
+        }
         answer => answer,
     }
 }
 
-/// Keeps the Job of a pod from counting it, as the Job controller does before it deletes a pod itself. A refusal does
-/// not stop the eviction.
-async fn untrack(client: &Client, pod: &PodView) -> Result<(), ApiError> {
+/// Sets whether the Job of a pod counts it. The Job controller also ends that before it deletes a pod itself. A refusal
+/// is no error, so that it cannot keep a queue from its quota.
+async fn set_tracked(client: &Client, pod: &PodView, is_tracked: bool) -> Result<(), ApiError> {
     let meta = pod.meta();
-    let patch = json!({"metadata": {"uid": &*meta.uid, "$deleteFromPrimitiveList/finalizers": [JOB_TRACKING]}});
+    let field = if is_tracked { "finalizers" } else { "$deleteFromPrimitiveList/finalizers" };
+    let patch = json!({"metadata": {"uid": &*meta.uid, field: [JOB_TRACKING]}});
     match client.patch::<IgnoredAny>(&Gvr::PODS, &meta.namespace, &meta.name, "", PatchKind::Strategic, &patch).await {
         Err(error) if error.is_gone() => Ok(()),
         Err(error) if matches!(error.code(), 400 | 403 | 422) => {
-            tracing::warn!(%error, pod = meta.key(), "its Job counts the pod as failed; let the scheduler patch pods");
+            tracing::warn!(%error, pod = meta.key(), "Job may miscount the pod; let the scheduler patch pods");
             Ok(())
         }
         answer => answer.map(drop),
@@ -206,4 +211,53 @@ pub async fn patch_status(client: &Client, pod: &PodView, status: Value) -> Resu
     let meta = pod.meta();
     let patch = json!({"metadata": {"uid": &*meta.uid}, "status": status});
     client.patch_status(&Gvr::PODS, &meta.namespace, &meta.name, PatchKind::Strategic, &patch).await
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kelson_sched::PodId;
+
+    use super::*;
+    use crate::binding::EvictionCause;
+    use crate::scripted_api::ScriptedApi;
+
+    /// Reclaims a pod of a Job, with these status codes as answers. Returns whether that succeeds, and the requests.
+    async fn reclaim(codes: &[u16]) -> (bool, Vec<(String, Value)>) {
+        let answers: Vec<_> = codes.iter().map(|code| Some((*code, json!({"kind": "Status", "code": code})))).collect();
+        let script = Arc::new(ScriptedApi::new(answers));
+        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}});
+        let eviction = Eviction {
+            id: PodId(1),
+            victim: Arc::new(serde_json::from_str(&pod.to_string()).unwrap()),
+            cause: EvictionCause::Reclaim,
+            is_uncounted: true,
+            queue: None,
+            preemptor: "other".into(),
+            scheduler: "s".into(),
+            node: "n".into(),
+        };
+        let outcome = evict(&Client::new(script.clone(), "test"), &eviction).await;
+        let asked = std::mem::take(&mut *script.asked.lock());
+        assert_eq!(asked.len(), codes.len());
+        (outcome.is_ok(), asked)
+    }
+
+    #[tokio::test]
+    async fn a_reclaimed_pod_is_deleted_even_if_it_keeps_the_finalizer_of_its_job() {
+        for code in [200, 403] {
+            let (is_evicted, asked) = reclaim(&[200, code, 200]).await;
+            assert!(is_evicted);
+            assert_eq!(asked[1].1["metadata"]["$deleteFromPrimitiveList/finalizers"], json!([JOB_TRACKING]));
+            assert_eq!(asked[2].0, "DELETE /api/v1/namespaces/d/pods/p");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_cannot_be_deleted_gets_the_finalizer_of_its_job_back() {
+        let (is_evicted, asked) = reclaim(&[200, 200, 403, 200]).await;
+        assert!(!is_evicted);
+        assert_eq!(asked[3].1, json!({"metadata": {"uid": "u", "finalizers": [JOB_TRACKING]}}));
+    }
 }

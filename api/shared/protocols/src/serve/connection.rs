@@ -29,6 +29,9 @@ pub const STREAM_STALL: SendLimit = SendLimit::Stall(Duration::from_secs(4 * 360
 
 /// Largest head of a request in bytes, as in kube-apiserver and the kubelet.
 const MAX_HEAD: u32 = 1 << 20;
+/// Most headers of a request in HTTP/1.1. Proxies send one for each group of a user. The parser reserves 64 bytes for
+/// each while it runs, and touches only those that it needs.
+const MAX_HEADERS: usize = 10_000;
 /// Longest time for the preface and the settings of HTTP/2, as in Go.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of the preface with which no usual request of HTTP/1.1 begins.
@@ -132,6 +135,7 @@ impl ConnectionLimits {
 
         let mut builder = http1::Builder::new();
         builder.timer(TokioTimer::new()).header_read_timeout(self.header_timeout).max_buf_size(MAX_HEAD as usize);
+        builder.max_headers(MAX_HEADERS);
         // Frames are then not copied, so what they hold lasts until they are sent.
         builder.writev(true);
         let mut connection = Box::pin(builder.serve_connection(TokioIo::new(stream), service).with_upgrades());

@@ -61,3 +61,16 @@ async fn a_quiet_stream_and_a_paused_upgraded_connection_stay_open() {
     assert!(outlives_the_limits(quiet).await);
     in_time(paused.read_exact(&mut vec![0; LARGE])).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_request_may_have_thousands_of_headers() {
+    for (groups, expected) in [(9_000, "HTTP/1.1 200"), (10_000, "HTTP/1.1 431")] {
+        let text = format!("GET / HTTP/1.1\r\nhost: a\r\n{}\r\n", "g: a\r\n".repeat(groups));
+        let (mut client, _served) = connect(PATIENT, &ResponseBudget::default(), "").await;
+        in_time(client.write_all(text.as_bytes())).await.unwrap();
+
+        let mut status = [0; 12];
+        in_time(client.read_exact(&mut status)).await.unwrap();
+        assert_eq!(status, expected.as_bytes());
+    }
+}

@@ -4,6 +4,7 @@ mod api_request;
 mod delete_options;
 pub mod fields;
 pub mod info;
+mod label_rules;
 pub mod list_options;
 pub mod negotiation;
 pub mod notes;

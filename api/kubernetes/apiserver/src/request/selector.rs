@@ -1,27 +1,15 @@
 //! Label and field selectors: their text form, and matching against encoded objects.
 
 use bytes::Bytes;
+use kelson_schema::versions;
 use serde_json::{Value, json};
 
+use super::label_rules::{Label, LabelRules};
 use super::query::Query;
 use crate::cache::{Entry, RequiredTerms, Scope, Signature};
 use crate::json_scan;
 use crate::registry::{Field, ObjectType, Resource, Served};
 use crate::status::{ApiResult, StatusError};
-
-/// Requirements at most in one selector: far beyond what is useful, so that matching stays cheap.
-const MAX_REQUIREMENTS: usize = 256;
-
-/// One label requirement.
-#[derive(Clone, Debug, PartialEq)]
-enum Label {
-    In(String, Vec<String>),
-    NotIn(String, Vec<String>),
-    Exists(String),
-    Absent(String),
-    Greater(String, i64),
-    Less(String, i64),
-}
 
 /// What a field requirement looks at.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,8 +27,8 @@ enum Target {
 /// A parsed pair of selectors.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Selector {
-    labels: Vec<Label>,
-    /// Target, value, whether it must be equal.
+    labels: LabelRules,
+    /// Target, value, whether it must be equal. Those with the same name are adjacent.
     fields: Vec<(Target, String, bool)>,
     terms: RequiredTerms,
 }
@@ -66,13 +54,8 @@ impl Selector {
             };
             parsed.push((target, requirement.value.clone(), requirement.is_equal));
         }
-        if parsed.len() > MAX_REQUIREMENTS || labels.len() > MAX_REQUIREMENTS {
-            return Err(StatusError::bad_request(format!(
-                "a selector may have at most {MAX_REQUIREMENTS} requirements"
-            )));
-        }
         let terms = required_terms(&labels, &parsed, &served.storage.resource.fields);
-        Ok(Selector { labels, fields: parsed, terms })
+        Ok(Selector { labels: LabelRules::new(labels), fields: parsed, terms })
     }
 
     /// What the signature of each matching object has.
@@ -141,12 +124,14 @@ impl Selector {
         }
         let stored = &served.storage.resource;
         let mut converted = None;
-        for (target, wanted, equal) in &self.fields {
-            let is = match target {
-                Target::Name => entry.name() == wanted,
-                Target::Namespace => entry.namespace() == wanted,
-                Target::Empty => wanted.is_empty(),
-                Target::Field(number) => stored.fields[*number].value(&entry.field(*number)) == *wanted,
+        // Each field is read once, which may unpack the object.
+        for group in self.fields.chunk_by(|one, other| one.0 == other.0) {
+            let accepts = |value: &str| group.iter().all(|(_, wanted, equal)| (wanted == value) == *equal);
+            let is_match = match &group[0].0 {
+                Target::Name => accepts(entry.name()),
+                Target::Namespace => accepts(entry.namespace()),
+                Target::Empty => accepts(""),
+                Target::Field(number) => accepts(&stored.fields[*number].value(&entry.field(*number))),
                 Target::Converted(number) => {
                     if converted.is_none() {
                         converted = Some(served.present(&entry.object_bytes())?.into_owned());
@@ -155,18 +140,14 @@ impl Selector {
                     let field = &served.resource.fields[*number];
                     let path: Vec<&str> = field.path.iter().map(String::as_str).collect();
                     let raw = json_scan::path(text, &path).map(|range| &text[range]).unwrap_or_default();
-                    field.value(raw) == *wanted
+                    accepts(&field.value(raw))
                 }
             };
-            if is != *equal {
+            if !is_match {
                 return Ok(false);
             }
         }
-        if self.labels.is_empty() {
-            return Ok(true);
-        }
-        let labels = entry.labels();
-        Ok(self.labels.iter().all(|label| label.matches(&labels)))
+        Ok(self.labels.is_empty() || self.labels.matches(&entry.labels()))
     }
 }
 
@@ -220,6 +201,9 @@ pub fn is_label_requirement(key: &str, operator: &str, values: &[&str]) -> bool 
 fn field(served: &Served, name: &str) -> Option<Target> {
     // The old names that kube-apiserver still understands.
     let name = if served.resource.plural == "pods" && name == "spec.host" { "spec.nodeName" } else { name };
+    if name == "spec.pool.name" && served.resource.is("resource.k8s.io", "resourceslices") && !versions::since(37) {
+        return None;
+    }
     let number = served.resource.fields.iter().position(|field| !name.is_empty() && field.name == name)?;
     if served.needs_webhook() {
         return Some(Target::Converted(number));
@@ -239,22 +223,6 @@ fn unknown_field(resource: &Resource, name: &str) -> StatusError {
         return StatusError::bad_request(format!("\"{name}\" is not a known field selector: {known}"));
     }
     StatusError::bad_request(format!("field label not supported: {name}"))
-}
-
-impl Label {
-    /// `labels` is the JSON text of the label object, empty where there is none.
-    fn matches(&self, labels: &[u8]) -> bool {
-        let value = |key: &str| json_scan::unquoted(&labels[json_scan::member(labels, 0, key)?]);
-        let number = |key: &str| value(key).and_then(|text| text.parse::<i64>().ok());
-        match self {
-            Label::In(key, values) => value(key).is_some_and(|value| values.iter().any(|one| *one == value)),
-            Label::NotIn(key, values) => value(key).is_none_or(|value| values.iter().all(|one| *one != value)),
-            Label::Exists(key) => value(key).is_some(),
-            Label::Absent(key) => value(key).is_none(),
-            Label::Greater(key, bound) => number(key).is_some_and(|number| number > *bound),
-            Label::Less(key, bound) => number(key).is_some_and(|number| number < *bound),
-        }
-    }
 }
 
 /// The grammar of label selectors (`k8s.io/apimachinery/pkg/labels`).
@@ -337,7 +305,7 @@ impl<'a> Parser<'a> {
             }
             match self.token() {
                 ")" => return Ok(values),
-                "," if values.len() < MAX_REQUIREMENTS => {}
+                "," => {}
                 other => return Err(format!("found '{other}', expected: ',', or ')'")),
             }
         }
@@ -478,6 +446,18 @@ mod tests {
         ]) {
             let refused = parse(bad, "");
             assert_eq!(refused.expect_err(bad).code(), 400, "{bad}");
+        }
+    }
+
+    #[test]
+    fn selectors_may_have_thousands_of_requirements_and_values() {
+        let web = r#"{"metadata":{"labels":{"job":"j2999"},"name":"web-0"},"spec":{"nodeName":"n2999"}}"#;
+        let many =
+            |prefix: &str, count: usize| (0..count).map(|at| format!("{prefix}{at}")).collect::<Vec<_>>().join(",");
+        for (count, is_named) in [(2_999, false), (3_000, true)] {
+            assert_eq!(matches(&format!("job in ({})", many("j", count)), "", web), is_named);
+            assert_eq!(matches(&many("job!=j", count), "", web), !is_named);
+            assert_eq!(matches(&many("!key", count), &many("spec.nodeName!=n", count), web), !is_named);
         }
     }
 

@@ -129,3 +129,10 @@ async fn an_older_release_serves_what_it_had() {
     assert_eq!(served(35).await, (false, 404));
     assert_eq!(served(36).await, (true, 200));
 }
+
+#[tokio::test]
+async fn slices_are_selected_by_their_pool_from_1_37_on() {
+    let path = "/apis/resource.k8s.io/v1/resourceslices?fieldSelector=spec.pool.name=a";
+    Cluster::of_version(36, false).await.get(path).await.fails_with(400, "spec.pool.name");
+    Cluster::of_version(37, false).await.get(path).await.ok();
+}

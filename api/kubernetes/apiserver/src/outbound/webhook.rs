@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::endpoint::identity;
 use super::{Address, CallError, Destination, Outbound, Server, Trust};
+use crate::request::unicode;
 
 /// Port of a Service where the configuration has none.
 const DEFAULT_PORT: u16 = 443;
@@ -121,7 +122,8 @@ impl Outbound {
             }
         };
         if response.status().is_success() {
-            return Ok(response.into_body());
+            let body = response.into_body();
+            return Ok(unicode::repaired(&body).unwrap_or(body));
         }
         Err(CallError::status(&Method::POST, response.status(), response.body()))
     }

@@ -12,6 +12,7 @@ pub mod path;
 pub mod query;
 pub mod route;
 pub mod selector;
+pub mod unicode;
 pub mod waits;
 
 pub(crate) use api_request::ApiRequest;

@@ -30,7 +30,7 @@ use crate::request::negotiation::{Encoding, Form, Offer};
 use crate::request::notes::Notes;
 use crate::request::path::DecodedPath;
 use crate::request::route::{Route, Target};
-use crate::request::{ApiRequest, negotiation, waits};
+use crate::request::{ApiRequest, negotiation, unicode, waits};
 use crate::status::{ApiResult, FailureClass, StatusError, json};
 use crate::{User, version};
 
@@ -219,6 +219,8 @@ impl Exchange<'_> {
                  application/yaml",
             ));
         }
+        let is_parsed = !internal && !target.subresource.is_some_and(Subresource::is_stream);
+        let body = if is_parsed { as_unicode(&parts.headers, body, gateway.cluster.config.max_body)? } else { body };
         let verb = info.verb;
         let request = ApiRequest {
             cluster: &gateway.cluster,
@@ -395,6 +397,19 @@ fn takes_body(info: &RequestInfo<'_>) -> bool {
         return info.verb == "put";
     }
     info.resource.is_some_and(|path| path.subresource == "proxy" || !matches!(info.verb, "get" | "list" | "watch"))
+}
+
+/// An object or a patch in JSON as Go reads it. Other bodies stay as they are.
+///
+/// # Errors
+/// 413 if the replacements make it longer than `limit` bytes.
+fn as_unicode(headers: &HeaderMap, body: Bytes, limit: usize) -> ApiResult<Bytes> {
+    let media_type = negotiation::content_type(headers);
+    let is_json = matches!(media_type, "" | "application/json") || media_type.ends_with("+json");
+    match is_json.then(|| unicode::repaired(&body)).flatten() {
+        Some(repaired) if repaired.len() > limit => Err(StatusError::too_large_body(limit)),
+        repaired => Ok(repaired.unwrap_or(body)),
+    }
 }
 
 /// The documents with which others verify tokens of service accounts.

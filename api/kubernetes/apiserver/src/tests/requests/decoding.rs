@@ -152,3 +152,19 @@ async fn a_time_must_have_the_layout_of_its_field() {
         "2026-01-01T00:00:09Z"
     );
 }
+
+#[tokio::test]
+async fn json_that_is_no_unicode_gets_replacement_characters() {
+    let cluster = Cluster::new().await;
+    let object = &b"{\"metadata\":{\"name\":\"a\"},\"data\":{\"cut\":\"1 \xe2\x82\"}}"[..];
+    let created = cluster.send(Method::POST, MAPS, "application/json", object).await.ok();
+    assert_eq!(created["data"]["cut"], "1 \u{fffd}\u{fffd}");
+
+    let path = format!("{MAPS}/a");
+    let change = r#"{"data":{"half":"\ud83d"}}"#;
+    let patched = cluster.send(Method::PATCH, &path, "application/merge-patch+json", change).await.ok();
+    assert_eq!(patched["data"]["half"], "\u{fffd}");
+
+    let outside_of_a_string = &b"{\"metadata\":{\"name\":\"b\"}\xff}"[..];
+    assert_eq!(cluster.send(Method::POST, MAPS, "application/json", outside_of_a_string).await.code, 400);
+}

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, header};
+use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kelson_generic::egress::{EgressSelector, Routing};
-use kelson_wire::kube::Body;
+use kelson_wire::kube::{Body, full};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -28,6 +28,9 @@ const MAX_IDLE: usize = 25;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 /// Maximum size of a response that is read whole, in bytes.
 const MAX_RESPONSE: usize = 32 << 20;
+
+/// Maximum number of further calls to a webhook that asks for them, as in client-go.
+const MAX_RETRIES: usize = 10;
 
 /// Maximum number of open streams between clients and other servers (`exec`, `port-forward` and the like).
 const MAX_STREAMS: usize = 2_000;
@@ -157,4 +160,38 @@ impl Outbound {
         };
         tokio::time::timeout(timeout, whole).await.unwrap_or_else(|_| Err(CallError::timeout(&method, &url)))
     }
+
+    /// [`Outbound::fetch`] for a webhook, which is called again when it asks for that. `timeout` holds for all calls
+    /// and pauses together.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn fetch_with_retries(
+        &self,
+        server: &Server,
+        request: Request<Bytes>,
+        timeout: Duration,
+    ) -> Result<Response<Bytes>, CallError> {
+        let calls = Box::pin(async {
+            let mut retries = 0;
+            loop {
+                let response = self.fetch(server, request.clone().map(full), timeout).await?;
+                match wanted_pause(&response).filter(|_| retries < MAX_RETRIES) {
+                    Some(pause) => tokio::time::sleep(pause).await,
+                    None => return Ok(response),
+                }
+                retries += 1;
+            }
+        });
+        let timed_out = || CallError::timeout(request.method(), &server.url(request.uri()));
+        tokio::time::timeout(timeout, calls).await.unwrap_or_else(|_| Err(timed_out()))
+    }
+}
+
+/// The pause after which a busy or failing server wants the request again. client-go reads only whole seconds.
+fn wanted_pause(response: &Response<Bytes>) -> Option<Duration> {
+    let is_transient = response.status() == StatusCode::TOO_MANY_REQUESTS || response.status().as_u16() >= 500;
+    let header = response.headers().get(header::RETRY_AFTER).filter(|_| is_transient)?;
+    let seconds: i64 = header.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, Response, Uri, header};
+use http::{HeaderValue, Method, Request, Response, Uri, header};
 use kelson_generic::egress::Network;
 use kelson_generic::webhook::{CallFailure, Credentials, Endpoint, FailureKind, FetchError, HttpClient};
 use kelson_wire::kube::full;
@@ -49,17 +49,20 @@ impl HttpClient for Outbound {
         &self,
         endpoint: &Endpoint,
         network: Option<Network>,
-        request: Request<Bytes>,
+        mut request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Response<Bytes>, FetchError> {
         let malformed = || FetchError::other(format!("{:?} is not a URL with https:// or http://", endpoint.url));
         let uri: Uri = endpoint.url.parse().map_err(|_| malformed())?;
         let server = server(endpoint, &uri, network).ok_or_else(malformed)?;
         let method = request.method().clone();
-        let mut request = request.map(full);
         *request.uri_mut() = uri;
         request.headers_mut().insert(header::USER_AGENT, HeaderValue::from_static("kube-apiserver"));
-        let response = Outbound::fetch(self, &server, request, timeout).await;
+        // Reviews and audit events are posted. The documents of an OpenID provider are read without retries.
+        let response = match method {
+            Method::POST => self.fetch_with_retries(&server, request, timeout).await,
+            _ => Outbound::fetch(self, &server, request.map(full), timeout).await,
+        };
         let response = response.map_err(|error| FetchError::new(error.kind(), error.to_string()))?;
         let status = response.status();
         if status.is_client_error() || status.is_server_error() {

@@ -10,7 +10,6 @@ use kelson_common::duration::GoDuration;
 use kelson_generic::admission::WebhookCredentials;
 use kelson_generic::egress::Network;
 use kelson_generic::webhook::Credentials;
-use kelson_wire::kube::full;
 use kelson_wire::url::format_url;
 use serde_json::Value;
 
@@ -106,7 +105,7 @@ impl Outbound {
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::ACCEPT, "application/json, */*")
             .header(header::USER_AGENT, "kube-apiserver-admission")
-            .body(full(review))
+            .body(review.into())
             .map_err(|error| CallError::transport(&Method::POST, &uri, error.to_string()))?;
         if let Some(credentials) = &target.credentials {
             let authorization = credentials.authorization().await;
@@ -114,8 +113,8 @@ impl Outbound {
             request.headers_mut().extend(authorization.map(|value| (header::AUTHORIZATION, value)));
         }
         let response = match self.destination(&target.server).await {
-            Destination::Usual => self.fetch(&target.server, request, timeout).await?,
-            Destination::Process(server) => self.fetch(&server, request, timeout).await?,
+            Destination::Usual => self.fetch_with_retries(&target.server, request, timeout).await?,
+            Destination::Process(server) => self.fetch_with_retries(&server, request, timeout).await?,
             Destination::Skipped(why) => return Err(CallError::Skipped(why)),
             Destination::Refused(why) => {
                 return Err(CallError::transport(&Method::POST, &target.server.url(request.uri()), why));

@@ -163,6 +163,42 @@ async fn a_silent_server_ends_with_the_timeout() {
     assert_eq!(error.to_string(), format!("Post \"{url}\": context deadline exceeded"));
 }
 
+/// Calls a webhook that refuses its first calls with a status and a `Retry-After`. Returns the number of calls too.
+async fn call_busy(cluster: &Cluster, refusals: usize, status: u16, pause: &'static str) -> (Option<CallError>, usize) {
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counter = calls.clone();
+    let handler = move |request: Request<Incoming>| {
+        let is_refused = counter.fetch_add(1, Ordering::Relaxed) < refusals;
+        async move {
+            assert_eq!(request.into_body().collect().await.unwrap().to_bytes(), "{}");
+            let response = http::Response::builder().status(if is_refused { status } else { 200 });
+            Ok(response.header("retry-after", pause).body(full("")).unwrap())
+        }
+    };
+    let target = Webhook::with_handler(&["127.0.0.1"], handler).await.target("/");
+    let timeout = if pause == "3600" { Duration::from_secs(1) } else { DEADLINE };
+    let answer = cluster.gateway.0.cluster.outbound.call_webhook(&target, "{}", timeout).await;
+    (answer.err(), calls.load(Ordering::Relaxed))
+}
+
+#[tokio::test]
+async fn a_webhook_that_names_a_pause_is_called_again_up_to_ten_times() {
+    let cluster = Cluster::new().await;
+    for (refusals, status, pause, expected) in [
+        (2, 429, "0", (true, 3)),
+        (10, 503, "0", (true, 11)),
+        (11, 429, "0", (false, 11)),
+        (1, 429, "soon", (false, 1)),
+        (1, 403, "0", (false, 1)),
+    ] {
+        let (failure, calls) = call_busy(&cluster, refusals, status, pause).await;
+        assert_eq!((failure.is_none(), calls), expected, "{refusals} times {status} with {pause}: {failure:?}");
+    }
+
+    let (failure, calls) = call_busy(&cluster, 1, 429, "3600").await;
+    assert_eq!((failure.unwrap().cause(), calls <= 1), ("context deadline exceeded", true));
+}
+
 #[tokio::test]
 async fn services_are_resolved_to_ready_endpoints() {
     let cluster = Cluster::new().await;

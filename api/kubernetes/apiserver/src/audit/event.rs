@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
-use http::header;
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use kelson_wire::kube::timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -11,15 +11,28 @@ use serde_json::{Map, Value, json};
 use super::level::{AuditLevel, AuditStage};
 use super::policy::Rule;
 use crate::auth::{Attributes, User};
+use crate::object::new_uid;
 
 /// Names a request in the log and in its response.
-pub const AUDIT_ID: &str = "audit-id";
+pub const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
 /// Bytes of a `User-Agent` that are recorded.
 const MAX_USER_AGENT: usize = 1024;
 
 /// Bytes of an event without objects.
 const USUAL_LINE: usize = 1024;
+
+/// Returns the id of a request, and gives it one if its client has not. The server of an aggregated API then records
+/// the request under the same id.
+pub fn identify(headers: &mut HeaderMap) -> HeaderValue {
+    if let Some(given) = headers.get(AUDIT_ID).filter(|id| !id.is_empty()) {
+        return given.clone();
+    }
+    let id = HeaderValue::try_from(new_uid()).unwrap_or_else(|_| HeaderValue::from_static(""));
+    // If the map is full, the log gives the request an id of its own.
+    let _ = headers.try_insert(AUDIT_ID, id.clone());
+    id
+}
 
 /// The record at one stage.
 #[derive(Serialize)]
@@ -44,7 +57,7 @@ impl AuditRecord {
     pub fn new(rule: &Rule, attributes: &Attributes<'_>, parts: &http::request::Parts) -> AuditRecord {
         let received = SystemTime::now();
         let text = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
-        let id = match text(AUDIT_ID) {
+        let id = match text(AUDIT_ID.as_str()) {
             "" => uuid::Uuid::new_v4().to_string(),
             given => given.chars().take(64).collect(),
         };

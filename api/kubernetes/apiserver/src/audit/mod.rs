@@ -9,5 +9,6 @@ mod recorder;
 mod trail;
 
 pub use config::{AuditConfig, AuditFormat};
+pub(crate) use event::{AUDIT_ID, identify};
 pub(crate) use recorder::AuditRecorder;
 pub(crate) use trail::AuditTrail;

@@ -19,7 +19,7 @@ use super::metrics::{Outcome, RequestLabels};
 use super::presentation::{self, Presentation};
 use super::{ServerState, diagnosis, fairness, health, offload, recovery};
 use crate::aggregator::{self, ForwardedRequest};
-use crate::audit::AuditTrail;
+use crate::audit::{AUDIT_ID, AuditTrail, identify};
 use crate::auth::impersonation::{self, Impersonated};
 use crate::auth::request::attributes;
 use crate::handlers::dispatch;
@@ -38,7 +38,7 @@ use crate::{User, version};
 pub async fn answer(
     gateway: &Arc<ServerState>,
     sender: &User,
-    parts: Parts,
+    mut parts: Parts,
     body: RequestBody,
     internal: bool,
 ) -> Response<Body> {
@@ -55,6 +55,7 @@ pub async fn answer(
     let label = RequestLabels::of(&parts, &info);
     let own_path = info.own_path();
     let has_secrets = info.has_secrets();
+    let audit_id = (!internal).then(|| identify(&mut parts.headers));
     let trail = gateway.audit.as_ref().and_then(|audit| AuditTrail::begin(audit, sender, &parts, &info));
     let wishes = Presentation::of(&parts.headers, &info, &gateway.cluster.config.features);
     let deadline = started + gateway.cluster.config.request_timeout;
@@ -103,10 +104,12 @@ pub async fn answer(
     let headers = response.headers_mut();
     exchange.notes.write_headers(headers);
     exchange.class.iter().for_each(|class| class.write_headers(headers));
+    headers.extend(audit_id.map(|id| (AUDIT_ID, id)));
     headers.entry(header::CONTENT_TYPE).or_insert(HeaderValue::from_static("application/json"));
     headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-cache, private"));
     let status = response.status();
     let is_terminated = failure.as_ref().and_then(StatusError::class) == Some(FailureClass::Terminated);
+    let size_label = label.of_size();
     gateway.metrics.observe(label, Outcome { status, took: started.elapsed(), waited, is_terminated });
     if exchange.parts.method == Method::HEAD {
         *response.body_mut() = full(Bytes::new());
@@ -121,7 +124,11 @@ pub async fn answer(
     } else if is_failure {
         response = Box::pin(presentation::encoded(&exchange.parts.headers, response)).await;
     }
-    wishes.apply(exchange.delivery.attach(user, response, exchange.deadline), is_failure)
+    let response = wishes.apply(exchange.delivery.attach(user, response, exchange.deadline), is_failure);
+    match size_label {
+        Some(label) => response.map(|body| gateway.metrics.sizes.measure(label, body)),
+        None => response,
+    }
 }
 
 /// The state of a request that outlives its handler.

@@ -21,7 +21,7 @@ use super::extension::{self, Extension};
 use super::{exchange, recovery, reserve};
 use crate::Error;
 use crate::Gateway;
-use crate::audit::AuditTrail;
+use crate::audit::{AUDIT_ID, AuditTrail, identify};
 use crate::auth::ConnectionIdentity;
 use crate::controlplane::master_lease;
 use crate::pki::ServerTls;
@@ -200,10 +200,13 @@ impl Connection {
         let user = match user {
             Ok(user) => user,
             Err(refused) => {
+                let id = identify(&mut parts.headers);
                 if let Some(audit) = &state.audit {
                     AuditTrail::unauthenticated(audit, &state.cluster.catalog.load(), &parts);
                 }
-                return refused.response();
+                let mut response = refused.response();
+                response.headers_mut().insert(AUDIT_ID, id);
+                return response;
             }
         };
         parts.extensions.insert(self.shutdown.clone());

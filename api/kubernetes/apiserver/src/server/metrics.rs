@@ -18,6 +18,7 @@ use kelson_wire::kube::{queue_metrics, write_undecodable_objects};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 
+use super::response_sizes::ResponseSizes;
 use crate::auth::request::selected;
 use crate::exposition;
 use crate::pki::ServerTls;
@@ -45,7 +46,7 @@ const COUNTED_PATHS: [&str; 5] = ["/healthz", "/livez", "/readyz", "/version", "
 
 impl RequestLabels {
     /// Names and values in the order of the exposition, without the label `left_out`.
-    fn pairs(&self, left_out: &str) -> Vec<(&str, &dyn Display)> {
+    pub(super) fn pairs(&self, left_out: &str) -> Vec<(&str, &dyn Display)> {
         let ResourceLabels { group, version, plural } = &*self.resource;
         let all: [(&str, &dyn Display); 8] = [
             ("component", if plural.is_empty() { &"" } else { &"apiserver" }),
@@ -58,6 +59,11 @@ impl RequestLabels {
             ("version", version),
         ];
         all.into_iter().filter(|(name, _)| *name != left_out).collect()
+    }
+
+    /// The labels under which the size of the response is counted. Only reads have them.
+    pub fn of_size(&self) -> Option<RequestLabels> {
+        matches!(self.verb, "GET" | "LIST" | "WATCH").then(|| RequestLabels { dry_run: "", ..self.clone() })
     }
 
     pub fn of(parts: &Parts, info: &RequestInfo<'_>) -> RequestLabels {
@@ -133,6 +139,7 @@ struct RequestStats {
 /// Counters of a gateway.
 pub struct Metrics {
     requests: Mutex<FxHashMap<RequestLabels, RequestStats>>,
+    pub(super) sizes: ResponseSizes,
     /// The results of health checks, which `/metrics/slis` has alone.
     pub health: Registry,
     pub started: SystemTime,
@@ -148,6 +155,7 @@ impl Default for Metrics {
     fn default() -> Metrics {
         Metrics {
             requests: Mutex::default(),
+            sizes: ResponseSizes::default(),
             health: Registry::default(),
             started: SystemTime::now(),
             loopback: ClientMetrics::in_process(),
@@ -184,6 +192,7 @@ impl Metrics {
         let mut requests: Vec<_> = self.requests.lock().clone().into_iter().collect();
         kelson_common::sort::by(&mut requests, |left, right| left.0.cmp(&right.0));
         write_requests(&requests, &mut out);
+        self.sizes.write(&mut out);
         write_deprecated(&requests, catalog, &mut out);
         write_load(load, &mut out);
         write_caches(catalog, &mut out);
@@ -238,10 +247,19 @@ fn write_deprecated(requests: &[(RequestLabels, RequestStats)], catalog: &Catalo
         let is_deprecated = |beta: &Beta| versions::since(beta.deprecated);
         let beta = resource.strategy.beta.filter(is_deprecated).map(|beta| format!("1.{}", beta.removed()));
         let Some(removed) = beta.as_deref().or(resource.strategy.deprecated) else { continue };
-        if requests.iter().any(|(label, _)| label.resource == resource.labels) {
+        let requested = requests.iter().filter(|(label, _)| label.resource == resource.labels);
+        let mut subresources: Vec<&str> = requested.map(|(label, _)| label.subresource).collect();
+        subresources.sort_unstable();
+        subresources.dedup();
+        for subresource in subresources {
             let ResourceLabels { group, version, plural } = &*resource.labels;
-            let labels: [(&str, &dyn Display); 4] =
-                [("group", group), ("version", version), ("resource", plural), ("removed_release", &removed)];
+            let labels: [(&str, &dyn Display); 5] = [
+                ("group", group),
+                ("removed_release", &removed),
+                ("resource", plural),
+                ("subresource", &subresource),
+                ("version", version),
+            ];
             out.sample(name, &labels, 1);
         }
     }

@@ -20,6 +20,7 @@ mod presentation;
 pub mod recovery;
 mod replacement;
 pub mod reserve;
+mod response_sizes;
 pub mod revocation;
 mod state;
 

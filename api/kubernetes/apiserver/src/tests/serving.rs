@@ -331,3 +331,14 @@ async fn a_watch_over_a_websocket_has_one_event_in_each_message() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_request_with_refused_credentials_gets_an_audit_id() {
+    let cluster = Cluster::new().await;
+    let server = Server::new(&cluster, Authority::ephemeral().unwrap()).await;
+    let request = Request::get(PODS).header("authorization", "Bearer wrong").body(Bytes::new()).unwrap();
+
+    let response = tokio::time::timeout(DEADLINE, server.client(None).call(request)).await.unwrap().unwrap();
+    assert_eq!(response.status(), 401);
+    assert_eq!(response.headers()["audit-id"].len(), 36);
+}

@@ -11,6 +11,13 @@ use crate::validate::warnings::Warnings;
 /// Longest path that a kubelet can create, in bytes. Longer ones are not compared.
 const MAX_PATH: usize = 4096;
 
+/// The fields of `podCertificate` that name a file, and how warnings describe it.
+const CERTIFICATE_FILES: [(&str, &str); 3] = [
+    ("certificateChainPath", "PodCertificate chain"),
+    ("keyPath", "PodCertificate key"),
+    ("credentialBundlePath", "PodCertificate credential bundle"),
+];
+
 /// The files of one volume so far.
 struct VolumeFiles<'a> {
     /// The start of each warning.
@@ -29,7 +36,11 @@ impl<'a> VolumeFiles<'a> {
 
     /// Adds the file of an item. `source` is its origin in a projected volume, and otherwise empty.
     fn add(&mut self, item: &'a Value, source: &str, warnings: &mut Warnings) {
-        let path = text(item, "path").trim_end_matches('/');
+        self.add_path(text(item, "path"), source, warnings);
+    }
+
+    fn add_path(&mut self, path: &'a str, source: &str, warnings: &mut Warnings) {
+        let path = path.trim_end_matches('/');
         if path.is_empty() || path.len() > MAX_PATH || warnings.is_full() {
             return;
         }
@@ -81,5 +92,32 @@ pub(super) fn warn(volume: &Value, warnings: &mut Warnings) {
             items.iter().for_each(|item| files.add(item, &description, warnings));
         }
         files.add(child(part, "serviceAccountToken"), "ServiceAccountToken", warnings);
+        if let Some(bundle) = part.get("clusterTrustBundle") {
+            let name = text(bundle, if bundle.get("name").is_some() { "name" } else { "signerName" });
+            files.add(bundle, &format!("ClusterTrustBundle {}", quote(&format!("{name:.571}"))), warnings);
+        }
+        for (field, source) in CERTIFICATE_FILES {
+            files.add_path(text(child(part, "podCertificate"), field), source, warnings);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_files_of_certificates_and_trust_bundles_are_compared() {
+        let sources = json!([
+            {"clusterTrustBundle": {"signerName": "example.com/a", "path": "tls"}},
+            {"podCertificate": {"keyPath": "tls/key", "certificateChainPath": "chain"}},
+        ]);
+        let mut warnings = Warnings::default();
+        warn(&json!({"name": "v", "projected": {"sources": sources}}), &mut warnings);
+
+        let files = r#""tls/key" (PodCertificate key) with "tls" (ClusterTrustBundle "example.com/a")"#;
+        assert_eq!(warnings.0, [format!(r#"volume "v" (Projected): overlapping paths: {files}"#)]);
     }
 }

@@ -71,6 +71,31 @@ pub fn elements(text: &[u8], at: usize) -> impl Iterator<Item = Range<usize>> {
     })
 }
 
+/// Reads the object at `at` in one pass. `read` gets each key and the start of its value, and returns the end of that
+/// value. The result is the position after the object; `None` if it is malformed.
+pub(crate) fn read_members(
+    text: &[u8],
+    at: usize,
+    mut read: impl FnMut(&[u8], usize) -> Option<usize>,
+) -> Option<usize> {
+    let mut members = members(text, at);
+    while let Some((key, start)) = members.next_key() {
+        members.at = read(key, start)?;
+    }
+    let end = skip_space(text, members.at);
+    (text.get(end) == Some(&b'}')).then_some(end + 1)
+}
+
+/// [`read_members`] for the array whose `[` is at `at`.
+pub(crate) fn read_elements(text: &[u8], at: usize, mut read: impl FnMut(usize) -> Option<usize>) -> Option<usize> {
+    let mut at = skip_space(text, at + 1);
+    while *text.get(at)? != b']' {
+        let end = skip_space(text, read(at).filter(|end| *end > at)?);
+        at = skip_space(text, end + usize::from(text.get(end) == Some(&b',')));
+    }
+    Some(at + 1)
+}
+
 /// Appends an object without the members of these names. The text behind the last of them is copied unread.
 pub fn append_without(text: &[u8], names: &[&str], to: &mut Vec<u8>) {
     let mut members = members(text, 0);

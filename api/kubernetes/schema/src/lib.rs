@@ -12,6 +12,7 @@ pub mod json_scan;
 mod kinds;
 pub mod long_work;
 pub mod nesting;
+pub mod nulls;
 pub mod patch;
 pub mod patterns;
 pub mod protobuf;

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kelson_schema::nulls::Gaps;
 use kelson_wire::store::Object;
 
 use super::packed::{Dictionaries, Packed};
@@ -95,6 +96,8 @@ pub struct Entry {
     protobuf: OnceLock<Arc<[u8]>>,
     /// Whether a packed entry keeps `protobuf`. Only present states whose event is in the ring do, which bounds them.
     keeps_protobuf: AtomicBool,
+    /// Where the object lacks nulls, from the first client on that gets them in a list or watch.
+    gaps: OnceLock<Gaps>,
 }
 
 impl Entry {
@@ -147,6 +150,7 @@ impl Entry {
             line: Line::Plain(spliced.text.into()),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
+            gaps: OnceLock::new(),
         })
     }
 
@@ -175,6 +179,7 @@ impl Entry {
             line: Line::Plain(line),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
+            gaps: OnceLock::new(),
             ..*self
         }
     }
@@ -202,6 +207,7 @@ impl Entry {
             fields: self.fields.clone(),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
+            gaps: self.gaps.clone(),
             ..*self
         })
     }
@@ -241,6 +247,11 @@ impl Entry {
             Line::Packed { .. } if !self.keeps_protobuf.load(Ordering::Relaxed) => encode(),
             _ => self.protobuf.get_or_init(encode).clone(),
         }
+    }
+
+    /// The gaps of [`Entry::object_bytes`]. All callers name the same type and version.
+    pub fn gaps(&self, ty: &Type, minor: u32) -> &Gaps {
+        self.gaps.get_or_init(|| Gaps::find(&self.object_bytes(), ty, minor))
     }
 
     /// The event line for watchers that see this change as an event of `kind`.

@@ -104,11 +104,7 @@ impl<'a> TypeRef<'a> {
     /// Whether Go's structures have null for this field where stored objects leave it out.
     pub fn is_null_when_absent(self) -> bool {
         let TypeRef::Field(field) = self else { return false };
-        match field.shape {
-            Shape::Time if field.name == "creationTimestamp" => !versions::since(34),
-            Shape::Time | Shape::MicroTime | Shape::Any => field.keep || !field.optional,
-            _ => field.keep,
-        }
+        field.keep || field.is_null_when_unset(versions::current())
     }
 
     /// The fields of a structure that are null when absent, as far as the current version has them.

@@ -10,6 +10,7 @@ use kelson_wire::kube::{Body, full};
 use serde_json::Value;
 
 use super::node_view;
+use super::nulls::Nulls;
 use crate::cache::Entry;
 use crate::cluster::WriteResult;
 use crate::registry::{Resource, Subresource, strategy};
@@ -89,7 +90,7 @@ fn whole(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Answer {
 pub fn finish(request: &ApiRequest<'_>, status: StatusCode, text: Bytes) -> Answer {
     let resource = &request.target.served.resource;
     let body = match request.accept.form {
-        Form::Object => text,
+        Form::Object => Nulls::of(request).added(&text).map_or(text, Bytes::from),
         Form::NodeView => {
             let mut body = Vec::new();
             node_view::append(&text, &mut body)?;
@@ -169,6 +170,7 @@ pub struct Rows {
     /// The table's `apiVersion`.
     version: &'static str,
     include: Include,
+    nulls: Nulls,
     /// Columns depend on the version, and a stream writes its rows outside of the request's scope.
     gates: FeatureGates,
 }
@@ -194,6 +196,7 @@ impl Rows {
             is_scale,
             version,
             include,
+            nulls: Nulls::of(request),
             gates: request.cluster.config.features,
         })
     }
@@ -229,7 +232,7 @@ impl Rows {
         match self.include {
             Include::None => to.extend_from_slice(b"null"),
             Include::Metadata => append_metadata(text, self.version, to),
-            Include::Object => to.extend_from_slice(text),
+            Include::Object => to.extend_from_slice(self.nulls.added(text).as_deref().unwrap_or(text)),
         }
         to.push(b'}');
         Ok(())

@@ -17,6 +17,7 @@ use super::continue_token::Continue;
 use super::corrupt_object;
 use super::encode::{Rows, append_metadata, encoded};
 use super::node_view;
+use super::nulls::Nulls;
 use super::protobuf_list::{self, CHUNK};
 use crate::cache::{Entry, Scope, Selection, Snapshot};
 use crate::json_scan;
@@ -72,10 +73,18 @@ pub async fn respond(request: &ApiRequest<'_>, page: Page) -> ApiResult<Response
     };
     let (head, form) = match request.accept.form {
         Form::Object => {
-            let form = if resource.codec.is_some() { ItemForm::Object } else { ItemForm::WithoutType };
+            let form =
+                if resource.codec.is_some() { ItemForm::Object } else { ItemForm::WithoutType(Nulls::of(request)) };
             (head(&resource.list_kind, &resource.api_version()), form)
         }
         Form::NodeView => (head(&resource.list_kind, &resource.api_version()), ItemForm::NodeView),
+        // Only this kind of list has null in place of no items.
+        Form::MetadataList(version) if page.entries.is_empty() && !request.internal => {
+            let list = json!({
+                "kind": "PartialObjectMetadataList", "apiVersion": version, "metadata": metadata, "items": null,
+            });
+            return Ok(encoded(request, StatusCode::OK, list.to_string().into()));
+        }
         Form::MetadataList(version) => (head("PartialObjectMetadataList", version), ItemForm::Metadata(version)),
         Form::Metadata(_) => {
             return Err(StatusError::not_acceptable(format!(
@@ -295,7 +304,7 @@ enum ItemForm {
     /// A custom resource.
     Object,
     /// A built-in object. As in Kubernetes, only its list has `apiVersion` and `kind`.
-    WithoutType,
+    WithoutType(Nulls),
     Metadata(&'static str),
     Row(Rows),
     NodeView,
@@ -323,7 +332,10 @@ impl Items {
             let text = self.served.present(&stored)?;
             match &self.form {
                 ItemForm::Object => chunk.extend_from_slice(&text),
-                ItemForm::WithoutType => json_scan::append_without(&text, &["apiVersion", "kind"], &mut chunk),
+                ItemForm::WithoutType(nulls) => {
+                    let text = nulls.complete(&self.served, &entry, &text);
+                    json_scan::append_without(&text, &["apiVersion", "kind"], &mut chunk);
+                }
                 ItemForm::Metadata(version) => append_metadata(&text, version, &mut chunk),
                 ItemForm::NodeView => node_view::append(&text, &mut chunk)?,
                 ItemForm::Row(rows) => rows.append(&text, &mut chunk)?,

@@ -17,6 +17,7 @@ mod guaranteed_update;
 mod list;
 mod metadata_repair;
 pub(crate) mod node_view;
+mod nulls;
 mod past_read;
 mod patch;
 mod prepare_update;

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::encode::{Rows, append_metadata};
 use super::node_view;
+use super::nulls::Nulls;
 use crate::cache::{Entry, Event, EventKind};
 use crate::protobuf;
 use crate::registry::{ObjectType, Served};
@@ -46,10 +47,12 @@ pub struct EventEncoder {
     rows: Option<Rows>,
     columns_sent: bool,
     omits_managed_fields: bool,
+    nulls: Nulls,
 }
 
 impl EventEncoder {
     pub fn new(request: &ApiRequest<'_>, namespace: String, selector: Selector) -> ApiResult<EventEncoder> {
+        let omits_managed_fields = request.parts.headers.contains_key(OMIT_MANAGED_FIELDS);
         Ok(EventEncoder {
             served: request.target.served.clone(),
             namespace,
@@ -58,7 +61,9 @@ impl EventEncoder {
             encoding: request.accept.encoding,
             rows: if let Form::Table(version) = request.accept.form { Some(Rows::of(request, version)?) } else { None },
             columns_sent: false,
-            omits_managed_fields: request.parts.headers.contains_key(OMIT_MANAGED_FIELDS),
+            omits_managed_fields,
+            // Kelson's own informers ask for the shortest form.
+            nulls: if omits_managed_fields { Nulls::default() } else { Nulls::of(request) },
         })
     }
 
@@ -70,10 +75,11 @@ impl EventEncoder {
     /// A name that is equal for encoders with equal results, as long as they exist.
     pub fn view(&self) -> String {
         let EventEncoder { served, namespace, selector, form, encoding, omits_managed_fields, .. } = self;
-        format!("{:p} {namespace:?} {selector:?} {form:?} {encoding:?} {omits_managed_fields}", Arc::as_ptr(served))
+        let shape = (form, encoding, omits_managed_fields, self.nulls.are_wanted());
+        format!("{:p} {namespace:?} {selector:?} {shape:?}", Arc::as_ptr(served))
     }
 
-    /// Whether events have the objects as they are cached.
+    /// Whether events have the objects as they are cached, apart from their nulls.
     fn is_verbatim(&self) -> bool {
         self.form == Form::Object && self.encoding == Encoding::Json && self.served.is_stored()
     }
@@ -108,7 +114,11 @@ impl EventEncoder {
             if chunk.is_empty() {
                 let remaining = events.len() - position;
                 // One event goes out as the bytes that every watcher shares.
-                if remaining == 1 && self.is_verbatim() && !self.omits_managed_fields {
+                if remaining == 1
+                    && self.is_verbatim()
+                    && !self.omits_managed_fields
+                    && self.nulls.gaps(entry).is_none()
+                {
                     return Ok(entry.line(kind));
                 }
                 chunk.reserve((entry.size() * remaining).min(RESERVED));
@@ -168,7 +178,7 @@ impl EventEncoder {
                 }
                 to.extend_from_slice(b"]}");
             }
-            _ => to.extend_from_slice(&text),
+            _ => to.extend_from_slice(&self.nulls.complete(&self.served, entry, &text)),
         }
         if self.encoding == Encoding::Json {
             to.extend_from_slice(b"}\n");

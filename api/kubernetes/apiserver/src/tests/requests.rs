@@ -14,6 +14,7 @@ mod foreign_objects;
 mod forms;
 mod forward_proxy;
 mod health;
+mod nulls;
 mod observed;
 mod parsing;
 mod proxy;

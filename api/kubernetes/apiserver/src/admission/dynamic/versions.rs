@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use kelson_schema::{nulls, versions};
 use serde_json::{Value, json};
 
 use super::super::{Attributes, Operation, connect_options};
 use super::review;
 use crate::object::{metadata_mut, metadata_text};
-use crate::registry::{Served, Subresource, scale, strategy};
+use crate::registry::{ObjectType, Served, Subresource, scale, strategy};
 use crate::status::{ApiResult, StatusError};
 
 /// A request in one version.
@@ -48,6 +49,11 @@ pub fn present<'a>(attributes: &Attributes<'_>, served: &Served, object: &'a Val
         }
         if attributes.revision > 0 {
             object.to_mut()["metadata"]["resourceVersion"] = json!(attributes.revision.to_string());
+        }
+        if let ObjectType::BuiltIn(ty) = served.resource.object
+            && nulls::lacks_any(&object, ty, versions::current())
+        {
+            nulls::add(object.to_mut(), ty, versions::current());
         }
     }
     Ok(object)
@@ -93,7 +99,7 @@ pub fn take(
     }
     strategy::normalize(&served.resource, &mut changed)?;
     strategy::add_defaults(&served.resource, &mut changed);
-    if changed == shown {
+    if is_shown_as(served, &changed, &shown) {
         return Ok(false);
     }
     if attributes.resource().namespaced {
@@ -114,6 +120,19 @@ pub fn take(
     strategy::add_defaults(attributes.resource(), &mut changed);
     *object = changed;
     Ok(true)
+}
+
+/// Whether an object in its normal form equals one that has got its nulls.
+fn is_shown_as(served: &Served, object: &Value, shown: &Value) -> bool {
+    let minor = versions::current();
+    match served.resource.object {
+        ObjectType::BuiltIn(ty) if nulls::lacks_any(object, ty, minor) => {
+            let mut complete = object.clone();
+            nulls::add(&mut complete, ty, minor);
+            complete == *shown
+        }
+        _ => object == shown,
+    }
 }
 
 impl<'a> Versions<'a> {

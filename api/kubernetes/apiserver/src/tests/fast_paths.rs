@@ -27,7 +27,13 @@ impl Component {
         let response = self.0.call(request.body(Bytes::from(body.to_string())).unwrap()).await.unwrap();
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
-        (parts.status.as_u16(), serde_json::from_slice(&body).unwrap())
+        let mut answer: Value = serde_json::from_slice(&body).unwrap();
+        // Other clients, with whose answers these are compared, also get the nulls.
+        if answer["kind"] == "Pod" {
+            let ty = crate::schema::kind("", "v1", "Pod").unwrap();
+            kelson_schema::nulls::add(&mut answer, ty, kelson_schema::versions::current());
+        }
+        (parts.status.as_u16(), answer)
     }
 
     async fn create(&self, body: &Value) -> Value {

@@ -32,6 +32,8 @@ pub(crate) type ByNamespace<T> = Arc<Index<Arc<str>, T>>;
 #[derive(Clone)]
 pub(crate) struct ControllerContext {
     pub client: Client,
+    /// Client of the manager, for reads that a controller's role does not allow. In Kubernetes an informer has them.
+    pub manager: Client,
     pub config: Arc<Config>,
     pub features: Features,
     pub discovery: Arc<Discovery>,
@@ -108,6 +110,7 @@ impl ControllerContext {
             informer
         });
         ControllerContext {
+            manager: client.clone(),
             client,
             config: Arc::new(config),
             features,
@@ -165,6 +168,11 @@ impl ControllerContext {
     /// Returns the client for one resource.
     pub(crate) fn api<'a>(&'a self, gvr: &'a Gvr) -> ResourceClient<'a> {
         ResourceClient::new(&self.client, gvr)
+    }
+
+    /// Like [`ControllerContext::api`], with [`ControllerContext::manager`].
+    pub(crate) fn manager_api<'a>(&'a self, gvr: &'a Gvr) -> ResourceClient<'a> {
+        ResourceClient::new(&self.manager, gvr)
     }
 
     /// Returns a new informer. It is started with the others. Its cache stays empty if the API server does not have the

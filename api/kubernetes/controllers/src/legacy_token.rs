@@ -89,17 +89,20 @@ impl LegacyTokenCleaner {
 
     /// Whether a token was generated for its service account, which then lists it, and no pod names it.
     async fn is_generated_and_unused(&self, secret: &ObjectMeta) -> Result<bool, Error> {
-        let client = &self.context.client;
         let annotation = |part: &str| secret.annotations.get(&format!("kubernetes.io/service-account.{part}"));
         let Some(name) = annotation("name").filter(|name| !name.is_empty()) else { return Ok(false) };
-        let account =
-            self.context.api(&Gvr::SERVICE_ACCOUNTS).get_live::<core::ServiceAccount>(&secret.namespace, name).await?;
+        let account = self
+            .context
+            .manager_api(&Gvr::SERVICE_ACCOUNTS)
+            .get_live::<core::ServiceAccount>(&secret.namespace, name)
+            .await?;
         let account = account.unwrap_or_default();
         let is_same = annotation("uid").is_none_or(|uid| uid.is_empty() || account.metadata().uid() == uid);
         if !is_same || !mentions(account.secrets().json(), &secret.name) {
             return Ok(false);
         }
-        let pods = client.list::<core::Pod>(&Gvr::PODS, &secret.namespace, &ListParams::default()).await?;
+        let pods =
+            self.context.manager.list::<core::Pod>(&Gvr::PODS, &secret.namespace, &ListParams::default()).await?;
         Ok(!pods.items.iter().any(|pod| mentions(pod.spec().json(), &secret.name)))
     }
 
@@ -124,7 +127,6 @@ queued!(LegacyTokenCleaner, "legacy token cleaner");
 
 impl Controller for LegacyTokenCleaner {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
         let Some(tracking) = self.context.api(&Gvr::CONFIG_MAPS).get_live::<core::ConfigMap>(namespace, name).await?
         else {
@@ -140,7 +142,7 @@ impl Controller for LegacyTokenCleaner {
         let field_selector = "type=kubernetes.io/service-account-token".to_string();
         let mut params = ListParams { field_selector, limit: PAGE, ..ListParams::default() };
         loop {
-            let page = client.list::<Secret>(&Gvr::SECRETS, "", &params).await?;
+            let page = self.context.manager.list::<Secret>(&Gvr::SECRETS, "", &params).await?;
             for secret in &page.items {
                 self.clean(&secret.metadata, now, cutoff).await?;
             }

@@ -96,7 +96,7 @@ impl Controller for RootCaPublisher {
         }
         let client = &self.context.client;
         let mut map: core::ConfigMap = match &found {
-            Some(_) => client.get(&Gvr::CONFIG_MAPS, key, ROOT_CA).await?,
+            Some(_) => self.context.manager.get(&Gvr::CONFIG_MAPS, key, ROOT_CA).await?,
             None => json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": ROOT_CA}}).into(),
         };
         *map.data_mut() = json!(self.data).into();

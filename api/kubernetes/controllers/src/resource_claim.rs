@@ -234,13 +234,14 @@ impl ResourceClaims {
         if let Some(claim) = self.by_owner.get(&pod.uid).iter().find(|claim| is_it(claim)) {
             return Ok(claim.metadata.name.to_string());
         }
-        let client = &self.context.client;
-        let found: Value = client
+        let found: Value = self
+            .context
+            .manager
             .get(&Gvr::RESOURCE_CLAIM_TEMPLATES, &pod.namespace, template)
             .await
             .map_err(|error| Error::Invalid(format!("resource claim template {template:?}: {error}")))?;
         let body = claim_body(pod, name, &found);
-        Ok(client.create_named(&Gvr::RESOURCE_CLAIMS, &pod.namespace, &body).await?)
+        Ok(self.context.client.create_named(&Gvr::RESOURCE_CLAIMS, &pod.namespace, &body).await?)
     }
 
     async fn sync_claim(&self, claim: &ResourceClaim) -> Result<(), Error> {

@@ -198,7 +198,8 @@ impl Controller for ResourceQuotas {
         let served = self.context.discovery.cached().await;
         let client = &self.context.client;
         let ObjectKey { namespace, name } = ObjectKey::parse(key);
-        let quota = self.context.api(&Gvr::RESOURCE_QUOTAS).get_live::<core::ResourceQuota>(namespace, name).await?;
+        let quota =
+            self.context.manager_api(&Gvr::RESOURCE_QUOTAS).get_live::<core::ResourceQuota>(namespace, name).await?;
         let Some(quota) = quota else { return Ok(None) };
         clock::sleep_until(Self::NAME, clock::Instant::now() + SETTLE).await;
         let listable = served.iter().filter(|resource| resource.gvr.namespaced && resource.can(&["list"]));

@@ -38,6 +38,8 @@ use replicas::{PodState, Proposal, Startup, Target, Tolerance, Workload};
 
 /// Condition that distinguishes a workload which the autoscaler has stopped from one which a user has paused.
 const SCALED_TO_ZERO: &str = "ScaledToZero";
+/// Attempts to update a scale whose workload keeps changing.
+const RESCALE_ATTEMPTS: usize = 5;
 
 /// The `scale` subresource of a workload.
 #[json_view]
@@ -246,7 +248,7 @@ impl Autoscalers {
             };
             let amount = match known.get(&template) {
                 Some(amount) => *amount,
-                None => match self.context.client.get::<Value>(&Gvr::PODS, &meta.namespace, &meta.name).await {
+                None => match self.context.manager.get::<Value>(&Gvr::PODS, &meta.namespace, &meta.name).await {
                     Ok(pod) => {
                         let amount = requests(&pod, resource, container)?;
                         known.insert(template, amount);
@@ -537,13 +539,21 @@ impl Autoscalers {
         Ok((gvr, self.context.client.get_path(&path, &[]).await?))
     }
 
+    /// The role allows only updates, and an aggregated API checks that itself.
     async fn set_replicas(&self, gvr: &Gvr, autoscaler: &Autoscaler, replicas: i64) -> Result<(), Error> {
+        let client = &self.context.client;
         let namespace = &autoscaler.metadata.namespace;
         let name = &autoscaler.spec.scale_target_ref.name;
-        let patch = json!({"spec": {"replicas": replicas}});
-        let kind = kelson_wire::kube::PatchKind::Merge;
-        self.context.client.patch::<IgnoredAny>(gvr, namespace, name, "scale", kind, &patch).await?;
-        Ok(())
+        let mut attempt = 1;
+        loop {
+            let mut scale: kelson_objects::autoscaling::Scale =
+                client.get_path(&gvr.path(namespace, name, "scale"), &[]).await?;
+            scale.spec_mut().set_replicas(replicas);
+            match client.update::<IgnoredAny>(gvr, namespace, name, "scale", &scale).await {
+                Err(error) if error.is_conflict() && attempt < RESCALE_ATTEMPTS => attempt += 1,
+                outcome => return Ok(outcome.map(drop)?),
+            }
+        }
     }
 
     async fn write_status(&self, autoscaler: &Autoscaler, status: &AutoscalerStatus) -> Result<(), Error> {

@@ -110,8 +110,8 @@ impl Certificates {
     /// itself, so the address of the API server's Service never counts.
     async fn has_only_node_addresses(&self, request: &Request) -> Result<bool, Error> {
         let node = request.common_name.strip_prefix(NODE_PREFIX).unwrap_or_default();
-        let client = &self.context.client;
-        let Some(node) = self.context.api(&Gvr::NODES).get_live::<core::Node>("", node).await? else {
+        let client = &self.context.manager;
+        let Some(node) = self.context.manager_api(&Gvr::NODES).get_live::<core::Node>("", node).await? else {
             return Ok(false);
         };
         let known: Vec<&str> = node.status().addresses().iter().map(core::NodeAddress::address).collect();

@@ -172,7 +172,7 @@ impl DaemonSets {
         if !history::may_be_current(set, revision) {
             return Ok(false);
         }
-        let then = revision::dry_run_rollback(self.context.api(&Gvr::DAEMON_SETS), set, revision).await?;
+        let then = revision::dry_run_rollback(self.context.manager_api(&Gvr::DAEMON_SETS), set, revision).await?;
         Ok(then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical()))
     }
 

@@ -156,7 +156,7 @@ impl Monitors {
     }
 
     fn spawn(&self, informer: &Arc<Informer<PartialObject>>, gvr: &Gvr) -> AbortOnDropHandle<()> {
-        AbortOnDropHandle::new(tokio::spawn(informer.clone().run_in(*gvr, self.collector.context.client.clone())))
+        AbortOnDropHandle::new(tokio::spawn(informer.clone().run_in(*gvr, self.collector.context.manager.clone())))
     }
 }
 

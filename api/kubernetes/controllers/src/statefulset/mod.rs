@@ -172,11 +172,11 @@ impl StatefulSets {
         if !Template::from(&revision.template_value()).may_equal(&set.spec.template) {
             return Ok(false);
         }
-        // Only an edit changes the generation. This needs no dry run, which the controller's default role forbids.
+        // Only an edit changes the generation. This needs no dry run, which Kubernetes' default roles forbid.
         let is_unedited = meta.generation == Some(set.status.observed_generation)
             && *set.status.update_revision == *revision.metadata.name;
         let is_equal = is_unedited || {
-            let then = revision::dry_run_rollback(self.context.api(&Gvr::STATEFUL_SETS), set, revision).await?;
+            let then = revision::dry_run_rollback(self.context.manager_api(&Gvr::STATEFUL_SETS), set, revision).await?;
             then.is_some_and(|then| then.spec.template.canonical() == set.spec.template.canonical())
         };
         if is_equal {

@@ -238,6 +238,7 @@ fn a_cluster_of_kelson_dev_goes_on() {
         cluster.ready();
         let Some(kubectl) = Kubectl::new(&cluster.kubeconfig) else { return };
         kubectl.until(&["get", "deployment", "web"], "3/3");
+        kubectl.until(&["get", "serviceaccounts", "--namespace=kube-system"], "generic-garbage-collector");
         let before: BTreeSet<String> = text(release, "dev.txt").lines().map(words).collect();
         let lost: Vec<String> = before.difference(&objects(&kubectl)).cloned().collect();
         assert!(lost.is_empty(), "{release}: lost or made anew: {lost:#?}");

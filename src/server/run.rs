@@ -253,7 +253,7 @@ pub async fn run(mut flags: ServerFlags, dir: DataDir) -> Result<()> {
         flags.kube_scheduler_arg,
     )?;
     let version = version.with_scheduler_extensions(scheduler.extensions).with_metrics_ports(ports);
-    let version = version.with_founding(founding).with_controller_accounts(has_controller_accounts == Some(true));
+    let version = version.with_founding(founding).with_controller_accounts(has_controller_accounts != Some(false));
     let version = version.with_store_quota(flags.store_quota.unwrap_or(store_quota::DEFAULT_BYTES));
     kelson_server::run_with(options, version, stop, |_server, _tasks| {
         super::log::announce(&url, &dir.admin_kubeconfig());

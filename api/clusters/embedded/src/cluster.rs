@@ -86,7 +86,9 @@ impl EmbeddedCluster {
         let client =
             client_of(&gateway, "system:kube-controller-manager").with_field_manager("kube-controller-manager");
         let config = controllers_config(settings.nodes, &certificates)?;
-        let controllers = kelson_controllers::run_with(client, config, settings.controllers, clients.token());
+        let accounts = components::controller_accounts(&gateway, &[]);
+        let controllers =
+            kelson_controllers::run_in_process(client, accounts, config, settings.controllers, clients.token());
         clients.start("controllers", controllers);
 
         let client = client_of(&gateway, "system:kube-scheduler").with_field_manager("kube-scheduler");

@@ -56,11 +56,11 @@ mod storage_migration;
 mod view;
 
 pub use config::{Config, PrivateKeyPem, SigningAuthority};
-pub use credentials::Credentials;
+pub use credentials::{AccountUser, Connector, Credentials};
 pub use deprecated::*;
 pub use error::Error;
 pub use features::Features;
-pub use manager::{Election, metrics, run, run_as, run_as_with, run_with};
+pub use manager::{Election, metrics, run, run_as, run_as_with, run_in_process, run_with};
 pub use names::{Availability, CONTROLLERS, ControllerName};
 
 #[cfg(test)]

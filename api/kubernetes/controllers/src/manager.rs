@@ -18,7 +18,7 @@ use crate::cluster_role::RoleAggregation;
 use crate::config::Config;
 use crate::context::ControllerContext;
 use crate::controller::{Queued, spawn_supervised, start};
-use crate::credentials::{Credentials, RecentObjects};
+use crate::credentials::{AccountKeeper, Connector, Credentials, LocalAccounts, RecentObjects};
 use crate::cronjob::CronJobs;
 use crate::daemonset::DaemonSets;
 use crate::deployment::Deployments;
@@ -209,6 +209,25 @@ impl Controllers {
         };
         Ok(Controllers { context, waiting: startup.waiting, collector, collector_workers })
     }
+
+    fn in_process(
+        manager: &Client,
+        connect: Connector,
+        config: Config,
+        features: Features,
+    ) -> Result<Controllers, Error> {
+        let accounts = LocalAccounts::new(connect);
+        let client =
+            |account: &'static str| if account.is_empty() { manager.clone() } else { accounts.client(account) };
+        let mut controllers = Controllers::new(&client, config, features)?;
+
+        let shared = controllers.context.clone();
+        let keeper = AccountKeeper::new(&shared, accounts);
+        let starter =
+            move |tasks: &mut JoinSet<()>, shutdown: &CancellationToken| start(keeper, WORKERS, tasks, shutdown);
+        controllers.waiting.push(Waiting::new(reads!(shared: service_accounts), Box::new(starter)));
+        Ok(controllers)
+    }
 }
 
 /// Runs the selected controllers until `shutdown`. They share one watch per resource, and one client, which needs the
@@ -257,6 +276,21 @@ pub async fn run_as_with(
     let recent = Arc::new(RecentObjects::default());
     let controllers = Controllers::new(&|account| credentials.client(account, &recent), config, features)?;
     supervise(controllers, shutdown).await
+}
+
+/// Like [`run_with`], in the process of the API server. Each controller acts as its own service account, through a
+/// transport from `connect`. `manager` watches all resources, and reads what the roles of these accounts do not cover.
+///
+/// # Errors
+/// See [`run`].
+pub async fn run_in_process(
+    manager: Client,
+    connect: Connector,
+    config: Config,
+    features: Features,
+    shutdown: CancellationToken,
+) -> Result<(), Error> {
+    supervise(Controllers::in_process(&manager, connect, config, features)?, shutdown).await
 }
 
 /// Boxed, so that only this crate compiles it.

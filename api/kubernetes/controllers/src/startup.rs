@@ -27,7 +27,7 @@ macro_rules! reads {
 pub(crate) use reads;
 
 /// Starts the tasks of one controller.
-type Starter = Box<dyn FnOnce(&mut JoinSet<()>, &CancellationToken) + Send>;
+pub(crate) type Starter = Box<dyn FnOnce(&mut JoinSet<()>, &CancellationToken) + Send>;
 
 /// A controller that has not started yet.
 pub(crate) struct Waiting {
@@ -38,6 +38,10 @@ pub(crate) struct Waiting {
 }
 
 impl Waiting {
+    pub(crate) fn new(informers: Informers, starter: Starter) -> Waiting {
+        Waiting { informers, starter }
+    }
+
     pub(crate) async fn run(self, shutdown: CancellationToken) -> Result<(), Error> {
         for informer in &self.informers {
             if shutdown.run_until_cancelled(informer.synced()).await.is_none() {
@@ -106,6 +110,6 @@ impl Startup<'_> {
         starter: impl FnOnce(&mut JoinSet<()>, &CancellationToken) + Send + 'static,
     ) {
         informers.extend(self.shared.take_requested());
-        self.waiting.push(Waiting { informers, starter: Box::new(starter) });
+        self.waiting.push(Waiting::new(informers, Box::new(starter)));
     }
 }

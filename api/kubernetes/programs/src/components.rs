@@ -1,12 +1,13 @@
 //! The settings with which API server, controllers and simulated nodes form one cluster.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::FutureExt;
 use kelson_common::tasks::Tasks;
-use kelson_controllers::{Election, Error, PrivateKeyPem};
+use kelson_controllers::{AccountUser, Connector, Election, Error, PrivateKeyPem};
 use kelson_kube::{AuthenticationConfig, FeatureGates, Gateway, RequestHeaderConfig, User};
 use kelson_nodesim::{KubeletConfig, Simulator};
 use kelson_scheduler::Settings;
@@ -72,6 +73,16 @@ pub fn controllers_config(certificates: &Certificates) -> Result<kelson_controll
         allocate_node_cidrs: true,
         cluster_cidrs: vec![REAL_PODS.into()],
         ..kelson_controllers::Config::default()
+    })
+}
+
+/// Lets the controllers call an API server in this process as their service accounts, with further groups.
+pub fn controller_accounts(gateway: &Gateway, groups: &'static [&'static str]) -> Connector {
+    let gateway = gateway.clone();
+    Arc::new(move |account: AccountUser| {
+        let mut user = User { name: account.name, uid: account.uid, groups: account.groups, ..User::default() };
+        user.groups.extend(groups.iter().map(|group| (*group).to_owned()));
+        gateway.transport(user)
     })
 }
 

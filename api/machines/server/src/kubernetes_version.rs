@@ -36,7 +36,7 @@ impl ComponentFeatures {
             api_server: gates,
             controllers: controller_features(gates),
             scheduler: scheduler_features(gates),
-            has_controller_accounts: false,
+            has_controller_accounts: true,
         }
     }
 }
@@ -98,7 +98,7 @@ impl VersionOptions {
         VersionOptions { store_quota_bytes, ..self }
     }
 
-    /// Chooses whether each controller acts as its own service account, as with `use-service-account-credentials`.
+    /// Chooses whether each controller acts as its own service account, which is the default.
     #[must_use]
     pub fn with_controller_accounts(self, has_controller_accounts: bool) -> VersionOptions {
         let of_minor = self.features.clone();

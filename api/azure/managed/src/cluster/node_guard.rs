@@ -30,6 +30,7 @@ const WEBHOOKS: Gvr =
     cluster_scoped("admissionregistration.k8s.io", "validatingwebhookconfigurations", "ValidatingWebhookConfiguration");
 /// The node controller and kubelets change many Nodes, and must not depend on the region.
 const IS_CLIENT: &str = "request.userInfo.username != 'system:kube-controller-manager' \
+    && request.userInfo.username != 'system:serviceaccount:kube-system:node-controller' \
     && !request.userInfo.username.startsWith('system:node:')";
 const CHANGES_SETTINGS: &str = "object.metadata.?labels.orValue({}) != oldObject.metadata.?labels.orValue({}) \
     || object.?spec.?taints.orValue([]) != oldObject.?spec.?taints.orValue([])";

@@ -58,7 +58,8 @@ const LEASE: (Duration, Duration, Duration) = (Duration::from_secs(8), Duration:
 const REVIEW_TTL: Duration = Duration::from_secs(2);
 
 /// What is recorded of requests: users and what they did, without the bodies. Requests of the cluster's own components
-/// are left out, because they are most of all.
+/// are left out, because they are most of all. Only the controllers in this process have the group, so requests with a
+/// token of their service accounts are recorded.
 const AUDIT_POLICY: &str = r#"
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -72,6 +73,8 @@ rules:
   - kelson:simulated-nodes
   - kelson:logs
   - kelson:machines
+- level: None
+  userGroups: ["kelson:controllers"]
 - level: None
   nonResourceURLs: ["/healthz*", "/livez*", "/readyz*", "/metrics", "/version", "/openapi/*", "/api", "/api/*", "/apis", "/apis/*"]
 - level: Metadata
@@ -400,8 +403,15 @@ async fn start(settings: &Settings, node: &Node, parts: &mut Parts) -> Result<()
         None => PROVISIONERS.map(String::from).into(),
     };
     let features = flagged.controller_features(gates);
+    let accounts = components::controller_accounts(&gateway, &["kelson:controllers"]);
     let run = move |token| {
-        let running = kelson_controllers::run_with(controllers.clone(), configured.clone(), features, token);
+        let running = kelson_controllers::run_in_process(
+            controllers.clone(),
+            accounts.clone(),
+            configured.clone(),
+            features,
+            token,
+        );
         with_addons(running, addons.clone())
     };
     parts.clients.start("controllers", lead(elected, token.clone(), run));

@@ -8,7 +8,7 @@ use futures_util::future::Either;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use kelson_generic::flow::FlowClass;
-use kelson_wire::kube::{Body, full};
+use kelson_wire::kube::{AuthorizeAsUpdate, Body, full};
 use kelson_wire::{debug_pages, panics};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
@@ -299,7 +299,10 @@ impl Exchange<'_> {
 
     /// Checks the rights of the user that the request is served as.
     async fn authorize(&mut self, user: &User, info: &RequestInfo<'_>) -> ApiResult<()> {
-        let asked = attributes(user, info);
+        let mut asked = attributes(user, info);
+        if asked.verb == "patch" && self.parts.extensions.get::<AuthorizeAsUpdate>().is_some() {
+            asked.verb = "update";
+        }
         let verdict = self.gateway.access.authorizer.evaluate(&asked, self.trail.is_some()).await;
         self.trail.iter_mut().for_each(|trail| trail.set_verdict(&verdict));
         self.is_authorized = verdict.allowed;

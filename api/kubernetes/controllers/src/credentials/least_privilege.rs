@@ -34,7 +34,7 @@ const WITHOUT_MANAGED_FIELDS: &str = r#"{"metadata":{"managedFields":null}}"#;
 
 /// The parts of a request path.
 #[derive(Debug, PartialEq)]
-struct Target<'a> {
+pub(super) struct Target<'a> {
     /// Path of the collection, with the namespace.
     collection: String,
     /// Group, version and plural.
@@ -45,7 +45,7 @@ struct Target<'a> {
 }
 
 impl Target<'_> {
-    fn parse(path: &str) -> Option<Target<'_>> {
+    pub(super) fn parse(path: &str) -> Option<Target<'_>> {
         let segments: Vec<&str> = path.split('/').collect();
         let prefix = if *segments.get(1)? == "api" { 3 } else { 4 };
         let at = match segments.get(prefix..)? {
@@ -61,6 +61,10 @@ impl Target<'_> {
             name: segment(at + 1),
             subresource: segment(at + 2),
         })
+    }
+
+    pub(super) fn plural(&self) -> &str {
+        self.resource.rsplit('/').next().unwrap_or_default()
     }
 
     /// Whether updates and their responses contain the object that a watch shows.
@@ -134,7 +138,7 @@ impl LeastPrivilege {
             refused => return Ok(refused),
         };
         let Some(mut object) = list.items().first().filter(|item| item.is_present()).cloned() else {
-            let plural = target.resource.rsplit('/').next().unwrap_or_default();
+            let plural = target.plural();
             let message = format!("{plural} {name:?} not found");
             let status = json!({"code": 404, "reason": "NotFound", "message": message});
             return respond(StatusCode::NOT_FOUND, &status).map(Err);

@@ -1,5 +1,6 @@
 //! The identities of the controllers under Kubernetes' default roles.
 
+mod in_process;
 mod least_privilege;
 mod recent_objects;
 mod service_account;
@@ -8,6 +9,8 @@ use std::sync::Arc;
 
 use kelson_wire::kube::{Client, Transport};
 
+pub(crate) use in_process::{AccountKeeper, LocalAccounts};
+pub use in_process::{AccountUser, Connector};
 use least_privilege::LeastPrivilege;
 pub(crate) use recent_objects::RecentObjects;
 use service_account::AccountTransport;

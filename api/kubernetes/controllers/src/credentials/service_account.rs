@@ -12,7 +12,7 @@ use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-const NAMESPACE: &str = "kube-system";
+pub(super) const NAMESPACE: &str = "kube-system";
 /// Requested life of a token.
 const LIFE: Duration = Duration::from_secs(3600);
 /// Shortest life that API servers grant. A shorter one means that the clocks differ.

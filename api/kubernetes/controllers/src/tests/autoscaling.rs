@@ -40,17 +40,19 @@ impl Transport for WithMetrics {
 async fn measured_cluster() -> (Cluster, Arc<AtomicUsize>) {
     let gateway = Gateway::start(Arc::new(ModelStore::new()), kelson_kube::Config::default()).await.unwrap();
     let user = User::new("system:kube-controller-manager", &["system:masters", "system:authenticated"]);
-    let inner = gateway.transport(user);
     let millicores = Arc::new(AtomicUsize::new(200));
-    let api = Client::new(inner.clone(), "test");
-    let transport = WithMetrics { api, inner, millicores: millicores.clone() };
+    let api = Client::new(gateway.transport(user), "test");
+    let usage = millicores.clone();
+    let with_metrics = move |inner: Arc<dyn Transport>| -> Arc<dyn Transport> {
+        Arc::new(WithMetrics { api: api.clone(), inner, millicores: usage.clone() })
+    };
     let config = Config {
         horizontal_pod_autoscaler_sync_period: Duration::from_millis(50),
         horizontal_pod_autoscaler_cpu_initialization_period: Duration::ZERO,
         horizontal_pod_autoscaler_downscale_stabilization: Duration::ZERO,
         ..Config::default()
     };
-    let cluster = Cluster::on(Client::new(Arc::new(transport), "test"), 2, config).await;
+    let cluster = Cluster::with_accounts(&gateway, 2, config, with_metrics).await;
     (cluster, millicores)
 }
 

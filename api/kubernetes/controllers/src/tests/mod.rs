@@ -2,6 +2,7 @@
 //! running.
 
 mod access;
+mod accounts;
 mod attachments;
 mod autoscaling;
 mod cleanup;
@@ -29,7 +30,7 @@ use std::time::{Duration, Instant};
 use kelson_kube::{Gateway, User};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
-use kelson_wire::kube::{Client, Gvr, PatchKind, timestamp};
+use kelson_wire::kube::{Client, Gvr, PatchKind, Transport, timestamp};
 use kelson_wire::model::ModelStore;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -47,12 +48,16 @@ struct Cluster {
     /// Number of pods ever created.
     pods_made: Arc<AtomicUsize>,
     shutdown: CancellationToken,
-    _tasks: JoinSet<()>,
+    /// Requests that the role of a controller does not allow. Any of them fails the test.
+    denials: accounts::Denials,
+    tasks: JoinSet<()>,
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
         self.shutdown.cancel();
+        let denials = self.denials.lock();
+        assert!(denials.is_empty() || std::thread::panicking(), "{denials:#?}");
     }
 }
 
@@ -132,7 +137,25 @@ impl Cluster {
     }
 
     async fn with(nodes: usize, config: Config) -> Cluster {
-        Cluster::on(api_server().await, nodes, config).await
+        let store = Arc::new(ModelStore::new());
+        let gateway = Gateway::start(store, kelson_kube::Config::without_controllers()).await.unwrap();
+        Cluster::with_accounts(&gateway, nodes, config, |transport| transport).await
+    }
+
+    /// Starts each controller as its own service account, with a transport that `wrap` can change.
+    async fn with_accounts(
+        gateway: &Gateway,
+        nodes: usize,
+        config: Config,
+        wrap: impl Fn(Arc<dyn Transport>) -> Arc<dyn Transport> + Send + Sync + 'static,
+    ) -> Cluster {
+        let user = User::new("system:kube-controller-manager", &["system:masters", "system:authenticated"]);
+        let client = Client::new(gateway.transport(user), "test");
+        let mut cluster = Cluster::without_controllers(client.clone(), nodes).await;
+        let connect = accounts::connector(gateway, &cluster.denials, wrap);
+        let running = crate::run_in_process(client, connect, config, Features::default(), cluster.shutdown.clone());
+        cluster.tasks.spawn(async move { running.await.unwrap() });
+        cluster
     }
 
     /// Starts the controllers on an API server that may contain objects.
@@ -141,6 +164,13 @@ impl Cluster {
     }
 
     async fn with_features(client: Client, nodes: usize, config: Config, features: Features) -> Cluster {
+        let mut cluster = Cluster::without_controllers(client.clone(), nodes).await;
+        let running = crate::run_with(client, config, features, cluster.shutdown.clone());
+        cluster.tasks.spawn(async move { running.await.unwrap() });
+        cluster
+    }
+
+    async fn without_controllers(client: Client, nodes: usize) -> Cluster {
         let shutdown = CancellationToken::new();
         let mut tasks = JoinSet::new();
         for number in 0..nodes {
@@ -173,10 +203,7 @@ impl Cluster {
         });
         start(stand.clone(), 16, &mut tasks, &shutdown);
         tasks.spawn(pods.run(client.clone()));
-        let all = client.clone();
-        let stop = shutdown.clone();
-        tasks.spawn(async move { crate::run_with(all, config, features, stop).await.unwrap() });
-        Cluster { client, pods_made, shutdown, _tasks: tasks }
+        Cluster { client, pods_made, shutdown, denials: Arc::default(), tasks }
     }
 
     async fn create(&self, gvr: &Gvr, object: Value) -> Value {

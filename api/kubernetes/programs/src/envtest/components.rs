@@ -15,7 +15,7 @@ use kelson_wire::kube::Client;
 use super::selection::{Selection, VARIABLE};
 use super::version::Version;
 use crate::certificates::SIMULATED_NODES;
-use crate::components::{KUBELET_CONNECTIONS, run_scheduler};
+use crate::components::{KUBELET_CONNECTIONS, controller_accounts, run_scheduler};
 use crate::features;
 
 /// Longest wait for the nodes before the API server serves. envtest waits for 20 s.
@@ -77,7 +77,9 @@ impl Components {
         if let Some(config) = self.controllers {
             let client = client("system:kube-controller-manager", "kube-controller-manager");
             let features = features::controller_features(self.gates);
-            start_task(tasks, "controllers", kelson_controllers::run_with(client, config, features, tasks.token()));
+            let accounts = controller_accounts(gateway, &["system:masters"]);
+            let running = kelson_controllers::run_in_process(client, accounts, config, features, tasks.token());
+            start_task(tasks, "controllers", running);
         }
         if self.has_scheduler {
             let client = client("system:kube-scheduler", "kube-scheduler");

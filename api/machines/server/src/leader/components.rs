@@ -7,15 +7,13 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{Method, Request, Response};
 use kelson_common::tasks::Tasks;
-use kelson_controllers::{Config, Credentials, PrivateKeyPem, SigningAuthority};
+use kelson_controllers::{AccountUser, Config, Connector, PrivateKeyPem, SigningAuthority};
 use kelson_kube::User;
 use kelson_raft::Node;
 use kelson_wire::kube::client_metrics::ClientMetrics;
 use kelson_wire::kube::{Body, BoxError, Client, Gvr, Transport, timestamp};
 use serde_json::json;
-use tokio_util::sync::CancellationToken;
 
-use super::controller_accounts;
 use crate::context::{AUTHENTICATED, ServerContext};
 use crate::keys::{Authority, ClusterKeys};
 use crate::kubernetes_version::ComponentFeatures;
@@ -59,7 +57,10 @@ pub fn start(context: &Arc<ServerContext>, keys: &ClusterKeys, tasks: &mut Tasks
     let config = controllers_config(&context.options, keys);
     let features = context.features.controllers;
     if context.features.has_controller_accounts {
-        tasks.start("controllers", run_with_accounts(context.clone(), config, tasks.token()));
+        let accounts = controller_accounts(context);
+        let running =
+            kelson_controllers::run_in_process(client(CONTROLLERS), accounts, config, features, tasks.token());
+        tasks.start("controllers", running);
     } else {
         tasks.start("controllers", kelson_controllers::run_with(client(CONTROLLERS), config, features, tasks.token()));
     }
@@ -88,21 +89,14 @@ fn transport_of(context: &ServerContext, component: &str) -> Arc<dyn Transport> 
     Arc::new(LeaderOnly { transport, node: context.node.clone(), metrics: Some(metrics.clone()) })
 }
 
-/// Runs each controller as its own service account.
-async fn run_with_accounts(context: Arc<ServerContext>, config: Config, stop: CancellationToken) -> anyhow::Result<()> {
-    let transport = Arc::new(controller_accounts::connect(&context.options, &context.keys())?);
-    let metrics = Some(context.metrics.controllers_client.clone());
-    let anonymous: Arc<dyn Transport> = Arc::new(LeaderOnly { transport, node: context.node.clone(), metrics });
-    let credentials = Credentials { manager: transport_of(&context, CONTROLLERS), anonymous: Some(anonymous) };
-    let admin = context.admin();
-    let allowing = async {
-        controller_accounts::allow_approvals(&admin).await;
-        std::future::pending::<std::convert::Infallible>().await
-    };
-    tokio::select! {
-        never = allowing => match never {},
-        ended = kelson_controllers::run_as_with(credentials, config, context.features.controllers, stop) => Ok(ended?),
-    }
+/// Calls in this process as the service accounts of the controllers.
+fn controller_accounts(context: &ServerContext) -> Connector {
+    let connect = kelson_programs::components::controller_accounts(&context.gateway, &[]);
+    let node = context.node.clone();
+    let metrics = context.metrics.controllers_client.clone();
+    Arc::new(move |user: AccountUser| -> Arc<dyn Transport> {
+        Arc::new(LeaderOnly { transport: connect(user), node: node.clone(), metrics: Some(metrics.clone()) })
+    })
 }
 
 /// The administrator's settings with the cluster's keys and ranges.

@@ -5,7 +5,6 @@
 
 mod account_key;
 mod components;
-mod controller_accounts;
 mod learners;
 mod rotation;
 

@@ -16,6 +16,8 @@ pub enum FailureCause<'m> {
     NotFound(&'m str),
     /// The store has reached its quota. Nothing was written.
     StoreFull,
+    /// The user lacks the permission for a verb on a resource. Admission has not seen the request.
+    AccessDenied,
 }
 
 impl<'m> FailureCause<'m> {
@@ -25,6 +27,7 @@ impl<'m> FailureCause<'m> {
             400 if message.contains("Upgrade request required") => Self::UpgradeRequired,
             400 if message.contains("unable to upgrade") => Self::UpgradeRequired,
             403 if message.contains("being terminated") => Self::NamespaceTerminating,
+            403 if message.contains("\" cannot ") && message.contains("\" in API group ") => Self::AccessDenied,
             404 if message.contains("the requested resource") => Self::ResourceNotServed,
             422 if message.contains("metadata.uid: Invalid") => Self::Replaced,
             403 | 500 if message.contains("mvcc: database space exceeded") => Self::StoreFull,
@@ -46,5 +49,7 @@ mod tests {
         assert_eq!(FailureCause::of(400, "container web is not valid for pod upgrade"), None);
         let message = r#"pods "a" is forbidden: error looking up service account d/b: serviceaccount "b" not found"#;
         assert_eq!(FailureCause::of(403, message), Some(FailureCause::NotFound("b")));
+        let message = r#"pods "a" is forbidden: User "b" cannot patch resource "pods" in API group "" at the cluster"#;
+        assert_eq!(FailureCause::of(403, message), Some(FailureCause::AccessDenied));
     }
 }

@@ -45,5 +45,5 @@ pub use pod_text::{DecodedTexts, PodText};
 pub use recorder::{ObjectReference, Recorder, flush_events};
 pub use reflector::Reflector;
 pub use rest_config::RestConfig;
-pub use transport::{Body, BoxError, Transport, full};
+pub use transport::{AuthorizeAsUpdate, Body, BoxError, Transport, full};
 pub use undecodable::write_undecodable_objects;

@@ -19,6 +19,11 @@ pub trait Transport: Send + Sync + 'static {
     async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError>;
 }
 
+/// Extension of a patch to an API server in the same process, which then asks for the permission to update. The two
+/// verbs can make the same changes, and a patch saves reading and sending the whole object.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthorizeAsUpdate;
+
 /// A body that is already whole.
 pub fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()

@@ -117,7 +117,9 @@ impl Cluster {
         if !config.controllers.is_empty() {
             let client = self.client("system:kube-controller-manager", "kube-controller-manager");
             let features = standalone::controller_features(self.gates);
-            tasks.start("controllers", kelson_controllers::run_with(client, config, features, tasks.token()));
+            let accounts = components::controller_accounts(&self.gateway, &[]);
+            let running = kelson_controllers::run_in_process(client, accounts, config, features, tasks.token());
+            tasks.start("controllers", running);
         }
 
         let settings = standalone::scheduler_config(&[])?.with_features(standalone::scheduler_features(self.gates));

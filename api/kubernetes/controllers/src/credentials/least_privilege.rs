@@ -13,7 +13,7 @@ use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_objects::{List, Object, json_object};
-use kelson_wire::kube::{Body, BoxError, PatchKind, Transport, full};
+use kelson_wire::kube::{Body, BoxError, FailureCause, PatchKind, Transport, full};
 use kelson_wire::url::{decode_segment, field_equals, format_url};
 use parking_lot::Mutex;
 use rustc_hash::FxHashSet;
@@ -104,6 +104,13 @@ impl LeastPrivilege {
             let response = self.own.call(Request::from_parts(parts.clone(), body.clone())).await?;
             if response.status() != StatusCode::FORBIDDEN {
                 return Ok(response);
+            }
+            // Admission would refuse the other form too, and its reason is what the user needs.
+            let (head, body) = response.into_parts();
+            let body = collect(body).await?;
+            let status = serde_json::from_slice(&body).unwrap_or(Value::Null);
+            if FailureCause::of(403, Refusal::of(&status).message()) != Some(FailureCause::AccessDenied) {
+                return Ok(Response::from_parts(head, full(body)));
             }
         }
         let response = if parts.method == Method::GET {
@@ -258,6 +265,12 @@ struct PatchMetadata {
     resource_version: Option<String>,
 }
 
+/// The `Status` of a refused request.
+#[json_object]
+struct Refusal {
+    message: String,
+}
+
 /// A list of any kind.
 #[json_object]
 struct AnyList {
@@ -318,15 +331,15 @@ mod tests {
         );
     }
 
-    /// Records the methods of requests, and forbids patches.
-    struct WithoutPatch(Arc<dyn Transport>, Mutex<Vec<Method>>);
+    /// Records the methods of requests, and forbids patches with a message.
+    struct WithoutPatch(Arc<dyn Transport>, Mutex<Vec<Method>>, &'static str);
 
     #[async_trait::async_trait]
     impl Transport for WithoutPatch {
         async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
             self.1.lock().push(request.method().clone());
             match *request.method() {
-                Method::PATCH => respond(StatusCode::FORBIDDEN, &json!({})),
+                Method::PATCH => respond(StatusCode::FORBIDDEN, &json!({"message": self.2})),
                 _ => self.0.call(request).await,
             }
         }
@@ -339,7 +352,8 @@ mod tests {
         let store = Arc::new(kelson_wire::model::ModelStore::new());
         let gateway = kelson_kube::Gateway::start(store, kelson_kube::Config::without_controllers()).await.unwrap();
         let direct = gateway.transport(kelson_kube::User::new("admin", &["system:masters"]));
-        let recorded = Arc::new(WithoutPatch(direct.clone(), Mutex::default()));
+        let denial = r#"User "b" cannot patch resource "configmaps" in API group "" in the namespace "default""#;
+        let recorded = Arc::new(WithoutPatch(direct.clone(), Mutex::default(), denial));
         let limited = LeastPrivilege::new(recorded.clone(), recorded.clone(), Arc::default());
         let admin = Client::new(direct, "a");
         let limited = Client::new(Arc::new(limited), "b");
@@ -371,5 +385,11 @@ mod tests {
         assert_eq!((methods(), stored["data"].as_object().unwrap().len()), (vec![Method::GET, Method::PUT], 6));
         admin.delete(gvr, "default", "m", &json!({})).await.unwrap();
         assert!(set(&limited, "g").await.unwrap_err().is_not_found());
+
+        let refusing = Arc::new(WithoutPatch(recorded.0.clone(), Mutex::default(), "a webhook says no"));
+        let limited = LeastPrivilege::new(refusing.clone(), refusing.clone(), Arc::default());
+        let refusal = set(&Client::new(Arc::new(limited), "b"), "h").await.unwrap_err();
+        assert_eq!(refusal.to_string(), "a webhook says no");
+        assert_eq!(*refusing.1.lock(), [Method::PATCH]);
     }
 }

@@ -9,10 +9,12 @@ use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use serde_json::{Value, json};
 
 use crate::context::ControllerContext;
-use crate::control;
 use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::ClusterRole;
+
+/// The settings of GitOps tools name this manager, to ignore its fields.
+const FIELD_MANAGER: &str = "clusterrole-aggregation-controller";
 
 /// The aggregation controller. Its keys are role names.
 pub(crate) struct RoleAggregation {
@@ -40,9 +42,8 @@ impl Controller for RoleAggregation {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(role) = self.context.cluster_roles.get(key) else { return Ok(None) };
         if let Some(rules) = aggregated(&role, self.context.cluster_roles.all()).filter(|rules| *rules != role.rules) {
-            let meta = &role.metadata;
-            let patch = json!({"metadata": control::guard(meta), "rules": rules});
-            self.context.api(&Gvr::CLUSTER_ROLES).patch(meta, &patch).await?;
+            let fields = json!({"rules": rules});
+            self.context.api(&Gvr::CLUSTER_ROLES).apply(&role.metadata, "", FIELD_MANAGER, fields).await?;
         }
         Ok(None)
     }

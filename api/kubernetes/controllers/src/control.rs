@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kelson_objects::{Object, core, meta};
 use kelson_wire::kube::meta::StringMap;
-use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
+use kelson_wire::kube::{ApiError, ApplyOptions, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
@@ -128,6 +128,27 @@ impl<'a> ResourceClient<'a> {
     /// Applies a merge patch to the status of an object.
     pub(crate) async fn patch_status(self, object: &ObjectMeta, patch: &Value) -> Result<(), Error> {
         Ok(self.client.patch_status(self.gvr, &object.namespace, &object.name, PatchKind::Merge, patch).await?)
+    }
+
+    /// Takes over fields of an object, or of its subresource `part`, with a server-side apply. The write fails with a
+    /// conflict if `object` has a resource version, and has changed since.
+    pub(crate) async fn apply(
+        self,
+        object: &ObjectMeta,
+        part: &str,
+        manager: &str,
+        fields: Value,
+    ) -> Result<(), Error> {
+        let mut body = AnyObject::from(fields);
+        body.set_api_version(self.gvr.api_version());
+        body.set_kind(self.gvr.kind);
+        body.metadata_mut().set_name(&*object.name);
+        body.metadata_mut().set_uid(&*object.uid);
+        if !object.resource_version.is_empty() {
+            body.metadata_mut().set_resource_version(&*object.resource_version);
+        }
+        let path = self.gvr.path(&object.namespace, &object.name, part);
+        Ok(self.client.apply(&path, ApplyOptions { manager, force: true }, &body).await?)
     }
 
     /// Applies a strategic merge patch to the status of an object, which merges conditions by their type.

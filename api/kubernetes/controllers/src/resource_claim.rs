@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Consumer, Pod, ResourceClaim};
 
+const FIELD_MANAGER: &str = "ResourceClaimController";
 /// Annotation of a claim with its name in the pod.
 const POD_CLAIM: &str = "resource.kubernetes.io/pod-claim-name";
 /// Finalizer of allocated claims.
@@ -220,7 +221,10 @@ impl ResourceClaims {
             is_new = true;
         }
         if is_new {
-            self.context.api(&Gvr::PODS).set_status(meta, json!({"resourceClaimStatuses": statuses})).await?;
+            // Changes of the pod do not matter, and after a conflict the cache may still lack the new claims.
+            let any_version = ObjectMeta { resource_version: "".into(), ..meta.clone() };
+            let fields = json!({"status": {"resourceClaimStatuses": statuses}});
+            self.context.api(&Gvr::PODS).apply(&any_version, "status", FIELD_MANAGER, fields).await?;
         }
         Ok(())
     }

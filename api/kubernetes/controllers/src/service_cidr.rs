@@ -19,6 +19,7 @@ use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::view::{PartialObject, now_seconds, seconds};
 
+const FIELD_MANAGER: &str = "service-cidr-controller";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// Time after a deletion in which API servers notice it and allocate no more addresses.
 const GRACE: i64 = 10;
@@ -84,14 +85,12 @@ impl ServiceCidrs {
             return Ok(());
         }
         let since = known.filter(|one| one.status() == status).and_then(|one| one.last_transition_time());
-        let mut conditions = cidr.status.conditions().clone();
-        conditions.retain(|one| one.r#type() != "Ready");
-        conditions.push(json!({
+        let condition = json!({
             "type": "Ready", "status": status, "reason": reason, "message": message,
             "lastTransitionTime": since.map_or_else(timestamp::now, str::to_string),
-        }));
-        let status = json!({"conditions": conditions});
-        self.context.api(&Gvr::SERVICE_CIDRS).set_status_if_unchanged(&cidr.metadata, status).await
+        });
+        let fields = json!({"status": {"conditions": [condition]}});
+        self.context.api(&Gvr::SERVICE_CIDRS).apply(&cidr.metadata, "status", FIELD_MANAGER, fields).await
     }
 }
 

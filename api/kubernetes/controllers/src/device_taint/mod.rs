@@ -218,9 +218,10 @@ impl DeviceTaintEviction {
     }
 
     async fn write_status(&self, rule: &TaintRule) -> Result<(), Error> {
-        let Some(conditions) = rule.new_conditions(&self.impact(rule)) else { return Ok(()) };
+        let Some(condition) = rule.new_condition(&self.impact(rule)) else { return Ok(()) };
         let gvr = self.context.features.served(Gvr::DEVICE_TAINT_RULES);
-        self.context.api(&gvr).set_status_if_unchanged(&rule.metadata, json!({"conditions": conditions})).await
+        let fields = json!({"status": {"conditions": [condition]}});
+        self.context.api(&gvr).apply(&rule.metadata, "status", "device-taint-eviction-controller", fields).await
     }
 }
 

@@ -66,15 +66,15 @@ impl TaintRule {
         self.spec.taint.effect == "NoExecute"
     }
 
-    /// Returns the conditions to write, if they change. A rule that does not evict gets one for each generation.
-    pub(super) fn new_conditions(&self, impact: &RuleImpact) -> Option<Vec<Condition>> {
+    /// Returns the condition to write, if it changes. A rule that does not evict gets one for each generation.
+    pub(super) fn new_condition(&self, impact: &RuleImpact) -> Option<Condition> {
         let new = self.progress(impact);
         let known = condition(&self.status.conditions, IN_PROGRESS);
         let current = known.filter(|known| known.observed_generation == new.observed_generation);
         if current.is_some_and(|known| !self.evicts() || known.message == new.message) {
             return None;
         }
-        Some(self.status.conditions.iter().filter(|one| one.kind != IN_PROGRESS).cloned().chain([new]).collect())
+        Some(new)
     }
 
     fn progress(&self, impact: &RuleImpact) -> Condition {

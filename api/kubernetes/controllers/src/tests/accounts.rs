@@ -107,3 +107,20 @@ async fn a_controller_without_its_binding_cannot_write() {
     assert!(denial.contains(r#":replicaset-controller" cannot update resource "replicasets/status""#), "{denial}");
     cluster.denials = Denials::default();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn aggregated_rules_have_the_field_manager_of_kubernetes() {
+    let cluster = Cluster::start(0).await;
+    let rules = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
+    let part = json!({"metadata": {"name": "part", "labels": {"sum": "true"}}, "rules": rules});
+    cluster.create(&Gvr::CLUSTER_ROLES, part).await;
+    let aggregation = json!({"clusterRoleSelectors": [{"matchLabels": {"sum": "true"}}]});
+    cluster.create(&Gvr::CLUSTER_ROLES, json!({"metadata": {"name": "sum"}, "aggregationRule": aggregation})).await;
+    let sum = cluster.until(&Gvr::CLUSTER_ROLES, "sum", |role| role["rules"] == rules).await;
+    let managers = sum["metadata"]["managedFields"].as_array().unwrap();
+    let own = managers.iter().find(|entry| entry["manager"] == "clusterrole-aggregation-controller").unwrap();
+    assert_eq!((&own["operation"], &own["fieldsV1"]), (&json!("Apply"), &json!({"f:rules": {}})));
+
+    cluster.delete(&Gvr::CLUSTER_ROLES, "part", json!({})).await;
+    cluster.until(&Gvr::CLUSTER_ROLES, "sum", |role| role["rules"][0].is_null()).await;
+}

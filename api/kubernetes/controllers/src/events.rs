@@ -2,10 +2,6 @@
 
 use kelson_wire::kube::{Client, Gvr, ObjectMeta, ObjectReference, Recorder};
 
-/// Maximum rate of events per controller, per second. Bursts can have ten times as many events. Further events are
-/// dropped.
-const RATE: u32 = 10;
-
 /// An event that a plan asks for.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Notice {
@@ -32,7 +28,7 @@ pub(crate) struct Events {
 impl Events {
     /// Creates the recorder for a component such as `replicaset-controller`.
     pub(crate) fn new(client: &Client, component: &'static str) -> Events {
-        Events { recorder: Recorder::new(client.clone(), component, RATE) }
+        Events { recorder: Recorder::per_object(client.clone(), component) }
     }
 
     /// Records a planned event.

@@ -30,18 +30,23 @@ pub(super) struct Entry {
     pub message: String,
     pub host: String,
     pub at: SystemTime,
-    /// Makes the name unique, also while the cluster's clock is held.
+    /// Occurrences up to this one, and the time of the first.
+    pub count: u32,
+    pub first_at: SystemTime,
+    /// Real time of the first occurrence. It makes the name unique, also while the cluster's clock is held.
     pub real_time: SystemTime,
+    /// Whether it stands for all Events of its object with its reason.
+    pub is_combined: bool,
 }
 
-/// Hash of everything that equal events have in common.
+/// Hash of what some events have in common.
 pub(super) type EventHash = u64;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Event<'a> {
     api_version: &'a str,
-    count: u8,
+    count: u32,
     event_time: (),
     first_timestamp: String,
     involved_object: &'a ObjectReference,
@@ -70,11 +75,37 @@ struct Source<'a> {
 }
 
 impl Entry {
+    /// A first occurrence, without a host.
+    pub fn new(
+        regarding: ObjectReference,
+        kind: &'static str,
+        reason: &'static str,
+        message: String,
+        at: SystemTime,
+    ) -> Entry {
+        let host = String::new();
+        Entry { regarding, kind, reason, message, host, at, count: 1, first_at: at, real_time: at, is_combined: false }
+    }
+
+    /// The same for the events of one object with one type.
+    pub fn object_hash(&self) -> EventHash {
+        self.hash_with(())
+    }
+
+    /// The same for those that also have one reason.
+    pub fn reason_hash(&self) -> EventHash {
+        self.hash_with(self.reason)
+    }
+
+    /// The same for equal events.
     pub fn event_hash(&self) -> EventHash {
+        self.hash_with((self.reason, &self.regarding.field_path, &self.message))
+    }
+
+    fn hash_with(&self, more: impl Hash) -> EventHash {
         let about = &self.regarding;
         let mut hasher = DefaultHasher::new();
-        (&about.kind, &about.namespace, &about.name, &about.uid, &about.field_path).hash(&mut hasher);
-        (self.kind, self.reason, &self.message, &self.host).hash(&mut hasher);
+        (&about.kind, &about.namespace, &about.name, &about.uid, self.kind, &self.host, more).hash(&mut hasher);
         hasher.finish()
     }
 
@@ -83,7 +114,7 @@ impl Entry {
         if self.regarding.namespace.is_empty() { "default" } else { &self.regarding.namespace }
     }
 
-    /// The name of a new Event.
+    /// The name of the Event.
     pub fn name(&self) -> String {
         let nanos = self.real_time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
         format!("{}.{nanos:x}", self.regarding.name)
@@ -95,7 +126,7 @@ impl Entry {
         match (self.message.rsplit_once(": "), other.message.rsplit_once(": ")) {
             (Some((step, name)), Some((other_step, other_name))) => {
                 let are_names = name != other_name && !name.contains(' ') && !other_name.contains(' ');
-                self.reason == other.reason && step == other_step && are_names
+                self.reason == other.reason && step == other_step && are_names && !self.is_combined
             }
             _ => false,
         }
@@ -103,15 +134,14 @@ impl Entry {
 
     /// The body that creates the Event.
     pub fn render<'a>(&'a self, component: &'a str, name: &'a str) -> impl Serialize + Send + Sync + 'a {
-        let at = timestamp::format(self.at);
         Event {
             api_version: "v1",
-            count: 1,
+            count: self.count,
             event_time: (),
-            first_timestamp: at.clone(),
+            first_timestamp: timestamp::format(self.first_at),
             involved_object: &self.regarding,
             kind: "Event",
-            last_timestamp: at,
+            last_timestamp: timestamp::format(self.at),
             message: &self.message,
             metadata: Metadata { name, namespace: self.namespace() },
             reason: self.reason,

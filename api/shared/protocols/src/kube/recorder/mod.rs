@@ -1,5 +1,6 @@
 //! Records Kubernetes Events, best effort. Events inform users, so no caller waits for one.
 
+mod correlator;
 mod entry;
 mod writer;
 
@@ -11,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::client::Client;
+use correlator::Correlator;
 use entry::Entry;
 pub use entry::ObjectReference;
 pub use writer::flush_events;
@@ -18,13 +20,34 @@ use writer::{FLUSH, Writer};
 
 /// Events that may wait to be written; further ones are dropped and counted.
 const QUEUE: usize = 1_000;
+/// The same with limits for each object, where one batch of work can concern many objects.
+const LONG_QUEUE: usize = 10_000;
+/// Places of that queue which only warnings get.
+const WARNING_RESERVE: usize = 1_000;
+/// Least time per event of that queue in the long run, so that work goes before reports of it.
+const WRITE_INTERVAL: Duration = Duration::from_millis(5);
 /// Longest message, in bytes, that the API accepts.
 const MAX_MESSAGE: usize = 1_024;
 
 /// Tokens that refill over time: what bounds the rate of writes.
 struct Bucket {
+    per_second: f64,
+    burst: f64,
     tokens: f64,
     filled: SystemTime,
+}
+
+impl Bucket {
+    fn take(&mut self, now: SystemTime) -> bool {
+        let elapsed = now.duration_since(self.filled).unwrap_or(Duration::ZERO).as_secs_f64();
+        self.tokens = (self.tokens + elapsed * self.per_second).min(self.burst);
+        self.filled = now;
+        let granted = self.tokens >= 1.0;
+        if granted {
+            self.tokens -= 1.0;
+        }
+        granted
+    }
 }
 
 /// A handle that components keep; clones share one queue, one rate and one writer task.
@@ -36,9 +59,9 @@ pub struct Recorder {
 struct Shared {
     client: Client,
     component: &'static str,
-    per_second: f64,
-    burst: f64,
-    bucket: Mutex<Bucket>,
+    /// The limit for all objects together. Without it each has its own.
+    bucket: Option<Mutex<Bucket>>,
+    correlator: Mutex<Correlator>,
     queue: OnceLock<mpsc::Sender<Entry>>,
     dropped: AtomicU64,
 }
@@ -49,17 +72,29 @@ impl Recorder {
     pub fn new(client: Client, component: &'static str, per_second: u32) -> Recorder {
         let per_second = f64::from(per_second);
         let burst = per_second * 10.0;
-        Recorder {
-            shared: Arc::new(Shared {
-                client,
-                component,
-                per_second,
-                burst,
-                bucket: Mutex::new(Bucket { tokens: burst, filled: SystemTime::now() }),
-                queue: OnceLock::new(),
-                dropped: AtomicU64::new(0),
-            }),
-        }
+        Recorder::with_bucket(
+            client,
+            component,
+            Some(Bucket { per_second, burst, tokens: burst, filled: SystemTime::now() }),
+        )
+    }
+
+    /// Events from `component`, which are limited and combined for each object, as in client-go. Beyond 200 per second
+    /// they wait in a queue of 10,000.
+    pub fn per_object(client: Client, component: &'static str) -> Recorder {
+        Recorder::with_bucket(client, component, None)
+    }
+
+    fn with_bucket(client: Client, component: &'static str, bucket: Option<Bucket>) -> Recorder {
+        let shared = Shared {
+            client,
+            component,
+            bucket: bucket.map(Mutex::new),
+            correlator: Mutex::default(),
+            queue: OnceLock::new(),
+            dropped: AtomicU64::new(0),
+        };
+        Recorder { shared: Arc::new(shared) }
     }
 
     /// Records an event of `kind` `Normal` or `Warning`. Never waits; must be called inside a tokio runtime.
@@ -78,39 +113,40 @@ impl Recorder {
     ) {
         // The rate is in real time, so that an advance of the clock is not slowed down by Events.
         let real_time = SystemTime::now();
-        if !self.take_token(real_time) {
+        let is_queued = self.shared.bucket.as_ref().is_none_or(|bucket| bucket.lock().take(real_time)) && {
+            let message = message[..message.floor_char_boundary(MAX_MESSAGE)].to_string();
+            let entry = Entry::new(regarding.clone(), kind, reason, message, crate::clock::now());
+            self.enqueue(Entry { host: host.to_string(), real_time, ..entry })
+        };
+        if !is_queued {
             self.shared.dropped.fetch_add(1, Ordering::Relaxed);
-            return;
         }
-        let message = message[..message.floor_char_boundary(MAX_MESSAGE)].to_string();
-        let at = crate::clock::now();
-        let entry =
-            Entry { regarding: regarding.clone(), kind, reason, message, host: host.to_string(), at, real_time };
-        let queue = self.shared.queue.get_or_init(|| {
-            let (sender, receiver) = mpsc::channel(QUEUE);
-            tokio::spawn(Writer::new(self.shared.client.clone(), self.shared.component).run(receiver, &FLUSH));
+    }
+
+    /// Returns whether the limits have let an entry pass.
+    fn enqueue(&self, mut entry: Entry) -> bool {
+        let shared = &*self.shared;
+        let is_per_object = shared.bucket.is_none();
+        let queue = shared.queue.get_or_init(|| {
+            let (length, interval) = if is_per_object { (LONG_QUEUE, WRITE_INTERVAL) } else { (QUEUE, Duration::ZERO) };
+            let (sender, receiver) = mpsc::channel(length);
+            tokio::spawn(Writer::new(shared.client.clone(), shared.component, interval).run(receiver, &FLUSH));
             sender
         });
-        if queue.try_send(entry).is_err() {
-            self.shared.dropped.fetch_add(1, Ordering::Relaxed);
+        // The lock keeps the occurrences of an Event in the order of their counts.
+        let mut correlator = shared.correlator.lock();
+        if is_per_object {
+            correlator.combine(&mut entry);
+            entry.message.truncate(entry.message.floor_char_boundary(MAX_MESSAGE));
         }
+        correlator.count(&mut entry);
+        let has_room = entry.kind == "Warning" || queue.capacity() > WARNING_RESERVE;
+        (!is_per_object || has_room && correlator.admit(&entry)) && queue.try_send(entry).is_ok()
     }
 
     /// Number of events dropped so far, for metrics.
     pub fn dropped(&self) -> u64 {
         self.shared.dropped.load(Ordering::Relaxed)
-    }
-
-    fn take_token(&self, now: SystemTime) -> bool {
-        let mut bucket = self.shared.bucket.lock();
-        let elapsed = now.duration_since(bucket.filled).unwrap_or(Duration::ZERO).as_secs_f64();
-        bucket.tokens = (bucket.tokens + elapsed * self.shared.per_second).min(self.shared.burst);
-        bucket.filled = now;
-        let granted = bucket.tokens >= 1.0;
-        if granted {
-            bucket.tokens -= 1.0;
-        }
-        granted
     }
 }
 
@@ -147,5 +183,23 @@ mod tests {
         assert_eq!(event["message"].as_str().unwrap().len(), 1_024);
         let again = seen.recv().await.unwrap();
         assert_eq!((&again["count"], &again["message"]), (&json!(2), &Value::Null), "a repeated event is counted");
+    }
+
+    #[tokio::test]
+    async fn every_object_gets_its_event_and_a_full_queue_still_takes_warnings() {
+        let (sender, mut seen) = mpsc::unbounded_channel();
+        let recorder = Recorder::per_object(Client::new(Arc::new(Collector(sender)), "test"), "tester");
+        let job = |number: usize| ObjectReference {
+            name: number.to_string().into(),
+            namespace: "shop".into(),
+            ..Default::default()
+        };
+        (0..LONG_QUEUE).for_each(|number| recorder.event(&job(number), "Normal", "Suspended", ""));
+        recorder.event(&job(0), "Warning", "FailedCreate", "");
+        assert_eq!(recorder.dropped(), WARNING_RESERVE as u64);
+        let mut names = std::collections::HashSet::new();
+        while names.len() < 300 {
+            assert!(names.insert(seen.recv().await.unwrap()["involvedObject"]["name"].to_string()));
+        }
     }
 }

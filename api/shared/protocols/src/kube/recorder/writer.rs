@@ -1,6 +1,5 @@
 //! Writes the Events of one recorder: one by one while they are few, and otherwise in batches.
 
-use std::collections::{HashMap, VecDeque};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -10,22 +9,22 @@ use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tokio::sync::{RwLock, mpsc};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::entry::{Entry, EventHash};
+use super::entry::Entry;
 use crate::kube::client::{ApiError, Client, Gvr, PatchKind};
 use crate::kube::timestamp;
 use crate::pacer::Pacer;
 
-/// Latest events that are remembered, so that a repeated one is counted instead of written again.
-const MAX_RECENT: usize = 4_096;
 /// Events per second above which they are written in batches.
 const QUIET_RATE: u16 = 2;
 /// Time between two batches. Timestamps of Events have whole seconds.
 const PERIOD: Duration = Duration::from_millis(500);
 /// Events of a batch, and so requests at a time. A full batch does not wait.
 const MAX_BATCH: usize = 32;
+/// Time for which an idle writer saves up its rate.
+const SAVED_TIME: Duration = Duration::from_secs(5);
 /// Longest wait for the last batches of a process.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which events are dropped after a full store has refused one.
@@ -58,57 +57,25 @@ pub async fn flush_events() {
     }
 }
 
-/// A written event.
-struct Written {
-    name: String,
-    count: u64,
-}
-
-/// The latest written events.
-#[derive(Default)]
-struct Recent {
-    events: HashMap<EventHash, Written>,
-    /// Oldest first.
-    order: VecDeque<EventHash>,
-}
-
-impl Recent {
-    fn add(&mut self, hash: EventHash, name: String) {
-        if self.events.insert(hash, Written { name, count: 1 }).is_some() {
-            return;
-        }
-        self.order.push_back(hash);
-        if self.order.len() > MAX_RECENT
-            && let Some(oldest) = self.order.pop_front()
-        {
-            self.events.remove(&oldest);
-        }
-    }
-
-    /// Counts a repetition. Returns the name and the new count of an event that was written before.
-    fn repeat(&mut self, hash: EventHash) -> Option<(String, u64)> {
-        let written = self.events.get_mut(&hash)?;
-        written.count += 1;
-        Some((written.name.clone(), written.count))
-    }
-}
-
 pub(super) struct Writer {
     client: Client,
     component: &'static str,
-    recent: Mutex<Recent>,
+    /// Least time per event in the long run.
+    interval: Duration,
     paused_until: Mutex<Option<Instant>>,
 }
 
 impl Writer {
-    pub fn new(client: Client, component: &'static str) -> Writer {
-        Writer { client, component, recent: Mutex::default(), paused_until: Mutex::default() }
+    pub fn new(client: Client, component: &'static str, interval: Duration) -> Writer {
+        Writer { client, component, interval, paused_until: Mutex::default() }
     }
 
     /// Ends when every recorder handle is gone, and all events are written.
     pub async fn run(self, mut queue: mpsc::Receiver<Entry>, flush: &Flush) {
         let mut pacer = Pacer::new(QUIET_RATE, Instant::now());
         let mut backlog = None;
+        // When the events so far would all be written, at one per interval.
+        let mut caught_up = Instant::now();
         loop {
             // A flush waits for the whole queue, and not only for the batch that is under way.
             if queue.is_empty() {
@@ -121,7 +88,11 @@ impl Writer {
             if backlog.is_none() {
                 backlog = Some(flush.batches.read().await);
             }
+            if caught_up > Instant::now() + SAVED_TIME {
+                flush.is_requested.run_until_cancelled(sleep_until(caught_up - SAVED_TIME)).await;
+            }
             let now = Instant::now();
+            caught_up = caught_up.max(now) + self.interval;
             let is_urgent = flush.is_requested.is_cancelled() || crate::clock::is_held();
             let Some(tick) = pacer.next_tick(PERIOD, now).or(is_urgent.then_some(now)) else {
                 pacer.count(1, now);
@@ -138,6 +109,7 @@ impl Writer {
                 batch.push(entry);
             }
             pacer.count(batch.len(), Instant::now());
+            caught_up += self.interval * (batch.len() - 1) as u32;
             for round in rounds(&batch) {
                 let mut writes = Vec::with_capacity(round.len());
                 for entry in round {
@@ -161,23 +133,24 @@ impl Writer {
     async fn write(&self, entry: &Entry) {
         let client = &self.client;
         let namespace = entry.namespace();
-        let hash = entry.event_hash();
-        let repeated = self.recent.lock().repeat(hash);
-        if let Some((name, count)) = repeated {
-            let patch = json!({"count": count, "lastTimestamp": timestamp::format(entry.at)});
+        let name = entry.name();
+        if entry.count > 1 {
+            let last = timestamp::format(entry.at);
+            let patch = match entry.is_combined {
+                true => json!({"count": entry.count, "lastTimestamp": last, "message": entry.message}),
+                false => json!({"count": entry.count, "lastTimestamp": last}),
+            };
             let patched = client.patch::<IgnoredAny>(&Gvr::EVENTS, namespace, &name, "", PatchKind::Merge, &patch);
             let patched = patched.await.inspect_err(|error| self.pause_if_store_is_full(error));
             if !patched.is_err_and(|error| error.is_not_found()) {
                 return;
             }
         }
-        let name = entry.name();
         let created = client.create::<IgnoredAny>(&Gvr::EVENTS, namespace, &entry.render(self.component, &name)).await;
         if let Err(error) = created {
             self.pause_if_store_is_full(&error);
             tracing::debug!(%error, reason = entry.reason, "event not recorded");
         }
-        self.recent.lock().add(hash, name);
     }
 }
 
@@ -222,7 +195,7 @@ mod tests {
     fn entry(object: &str, reason: &'static str, message: &str) -> Entry {
         let regarding = ObjectReference { kind: "Pod".into(), name: object.into(), ..Default::default() };
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1);
-        Entry { regarding, kind: "Normal", reason, message: message.into(), host: String::new(), at, real_time: at }
+        Entry::new(regarding, "Normal", reason, message.into(), at)
     }
 
     #[test]
@@ -298,8 +271,9 @@ mod tests {
             }
             flush.run().await;
         };
+        let writer = Writer::new(Client::new(server.clone(), "test"), "tester", SAVED_TIME / 2);
         tokio::select! {
-            () = Writer::new(Client::new(server.clone(), "test"), "tester").run(queue, &flush) => unreachable!(),
+            () = writer.run(queue, &flush) => unreachable!(),
             flushed = timeout(Duration::from_secs(60), flushed) => flushed.unwrap(),
         }
         let requests = server.0.lock();

@@ -23,6 +23,11 @@ impl ApiResource {
     }
 }
 
+/// Whether the kind in a reference is that of a resource. Kubernetes also knows each kind in lower case.
+pub(crate) fn names_kind(kind: &str, gvr: &Gvr) -> bool {
+    kind == gvr.kind || kind.bytes().eq(gvr.kind.bytes().map(|letter| letter.to_ascii_lowercase()))
+}
+
 /// The served resources.
 #[derive(Debug, PartialEq)]
 pub(crate) struct ApiResources {
@@ -62,9 +67,13 @@ impl ApiResources {
     /// Returns an error if there is none.
     pub(crate) fn find(&self, api_version: &str, kind: &str) -> Result<&ApiResource, Error> {
         let GroupVersion { group, version } = GroupVersion::parse(api_version);
-        let is_kind = |resource: &&ApiResource| (resource.gvr.group, resource.gvr.kind) == (group, kind);
-        let exact = self.others.iter().filter(is_kind).find(|resource| resource.gvr.version == version);
-        let found = exact.or_else(|| self.iter().find(is_kind));
+        let is_kind = |resource: &&ApiResource| resource.gvr.group == group && names_kind(kind, resource.gvr);
+        let preferred = self.iter().filter(is_kind).min_by_key(|resource| resource.gvr.kind != kind);
+        let found = preferred.map(|preferred| {
+            let wanted = (group, version, preferred.gvr.kind);
+            let is_wanted = |other: &&ApiResource| (other.gvr.group, other.gvr.version, other.gvr.kind) == wanted;
+            self.others.iter().find(is_wanted).unwrap_or(preferred)
+        });
         found.ok_or_else(|| Error::Invalid(format!("no matches for kind {kind:?} in version {api_version:?}")))
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kelson_wire::kube::{GroupVersion, Gvr, ObjectMeta, OwnerReference};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use crate::discovery::names_kind;
 use crate::view::Owners;
 
 /// Finalizer of an object that is deleted after its dependents.
@@ -50,8 +51,8 @@ impl Object {
     /// Whether an owner reference in `namespace` names this object, in any version of its resource. Only cluster-scoped
     /// owners can be in another namespace.
     fn is_named_by(&self, namespace: &str, owner: &OwnerReference) -> bool {
-        (self.gvr.group, self.gvr.kind, &*self.name)
-            == (GroupVersion::parse(&owner.api_version).group, &*owner.kind, &*owner.name)
+        (self.gvr.group, &*self.name) == (GroupVersion::parse(&owner.api_version).group, &*owner.name)
+            && names_kind(&owner.kind, self.gvr)
             && (!self.gvr.namespaced || *self.namespace == *namespace)
     }
 

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::context::ControllerContext;
 use crate::controller::{Controller, queued};
+use crate::discovery::names_kind;
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Owners, PartialObject};
@@ -232,8 +233,9 @@ impl GarbageCollector {
 
     /// Reads an owner from the API. The uid must match, because another object may have the same name by now.
     async fn look_up<'a>(&self, object: &'a Object, owner: &OwnerReference) -> Result<Found<'a>, Error> {
-        let wanted = (GroupVersion::parse(&owner.api_version).group, owner.kind.as_str());
-        let found = self.kinds.read().iter().find(|(kind, _)| **kind == wanted).map(|(_, gvr)| *gvr);
+        let group = GroupVersion::parse(&owner.api_version).group;
+        let is_named = |gvr: &&Gvr| gvr.group == group && names_kind(&owner.kind, gvr);
+        let found = self.kinds.read().values().copied().filter(is_named).min_by_key(|gvr| gvr.kind != owner.kind);
         let Some(gvr) = found else {
             return Err(Error::Invalid(format!(
                 "no matches for kind {:?} in version {:?}: owner of {}/{}",

@@ -62,7 +62,7 @@ async fn a_workload_starts_from_zero_only_if_its_autoscaler_has_stopped_it() {
     cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
     let metric = json!({"metric": {"name": "queue"}, "target": {"type": "AverageValue", "averageValue": "100"}});
     let autoscaler = json!({"metadata": {"name": "web"}, "spec": {
-        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"},
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "deployment", "name": "web"},
         "minReplicas": 0, "maxReplicas": 5, "metrics": [{"type": "External", "external": metric}],
     }});
     cluster.create(&Gvr::AUTOSCALERS, autoscaler).await;

@@ -64,6 +64,22 @@ async fn an_owner_that_never_was_is_looked_up_once() {
     assert!(!cluster.get(&Gvr::CONFIG_MAPS, "kept").await.is_null());
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_kind_of_an_owner_can_be_in_lower_case() {
+    let cluster = Cluster::start(0).await;
+    let owner = cluster.create(&Gvr::CONFIG_MAPS, json!({"metadata": {"name": "owner"}})).await;
+    let uid = owner["metadata"]["uid"].as_str().unwrap();
+    for (name, kind, uid) in [("lower", "configmap", uid), ("mixed", "configMap", uid), ("ghost", "configmap", "1")] {
+        let reference = json!({"apiVersion": "v1", "kind": kind, "name": "owner", "uid": uid});
+        cluster.create(&Gvr::SECRETS, json!({"metadata": {"name": name, "ownerReferences": [reference]}})).await;
+    }
+    cluster.until(&Gvr::SECRETS, "ghost", Value::is_null).await;
+    assert!(cluster.get(&Gvr::SECRETS, "lower").await.is_object());
+    cluster.delete(&Gvr::CONFIG_MAPS, "owner", json!({})).await;
+    cluster.until(&Gvr::SECRETS, "lower", Value::is_null).await;
+    assert!(cluster.get(&Gvr::SECRETS, "mixed").await.is_object());
+}
+
 /// Returns an owner reference to an object.
 fn reference_to(object: &Value) -> Value {
     let meta = &object["metadata"];

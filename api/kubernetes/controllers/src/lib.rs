@@ -30,6 +30,7 @@ mod job;
 mod legacy_token;
 mod lifecycle;
 mod manager;
+mod metrics;
 mod names;
 mod namespace;
 mod namespace_objects;

@@ -55,6 +55,7 @@ pub type Election = LeaderElector<Error>;
 /// Returns the metrics of the controllers in Prometheus' text format.
 pub fn metrics() -> String {
     let mut text = String::new();
+    crate::metrics::write(&mut text);
     crate::queue_metrics::write(&mut text);
     write_undecodable_objects(&mut text);
     panics::write_metric(&mut text);

@@ -17,8 +17,8 @@ use crate::control;
 use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
-
-use crate::view::{CronJob, CronJobStatus, Job, Seconds, now_seconds, rfc3339};
+use crate::metrics;
+use crate::view::{CronJob, CronJobStatus, Job, Seconds, now_seconds, rfc3339, seconds};
 
 /// Annotation of a Job with its scheduled time.
 const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
@@ -88,6 +88,7 @@ impl CronJobs {
         let name = plan::job_name(cron, scheduled);
         match client.create::<Job>(&Gvr::JOBS, &meta.namespace, &job_body(cron, scheduled)).await {
             Ok(job) => {
+                metrics::scheduled_job_created(seconds(job.metadata.creation_timestamp.as_deref()) - scheduled);
                 self.events.normal(&Gvr::CRON_JOBS, meta, "SuccessfulCreate", &format!("Created job {name}"));
                 Ok(Some(job))
             }

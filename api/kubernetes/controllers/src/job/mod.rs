@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::core;
+use kelson_wire::clock::Instant;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{ApiError, Gvr, ListParams};
 use parking_lot::Mutex;
@@ -27,10 +28,11 @@ use crate::dependents::Candidates;
 use crate::error::Error;
 use crate::events::Events;
 use crate::expectation::Expectations;
+use crate::metrics;
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
 use crate::view::{Job, JobStatus, Pod, now_seconds};
 use backoff::Backoff;
-use plan::{NewPod, TRACKING, is_indexed};
+use plan::{Action, NewPod, TRACKING, is_indexed};
 pub(crate) use ttl::FinishedJobs;
 
 /// Time in which changes of a Job's pods and status are collected for one run. A new spec takes effect at once.
@@ -191,6 +193,7 @@ impl Jobs {
             return Ok(());
         }
 
+        let counted = (status.succeeded - job.status.succeeded, status.failed - job.status.failed);
         let status = json!({
             "active": or_null(status.active),
             "ready": status.ready,
@@ -206,8 +209,45 @@ impl Jobs {
         });
         self.context.api(&Gvr::JOBS).set_status_if_unchanged(meta, status).await?;
         self.replaced.lock().insert(key.clone(), meta.resource_version.clone());
+        let (succeeded, failed) = counted;
+        metrics::job_pods_finished(completion_mode(job), succeeded, failed);
         Ok(())
     }
+
+    /// Plans and carries out one run, and notes in `action` what it is about.
+    async fn run(&self, key: &Key, job: &Job, action: &mut Action) -> Result<Option<Duration>, Error> {
+        let may_write = self.expectations.satisfied(key);
+        let Candidates { owned: pods, orphans } = self.context.pods_by_owner.candidates(&job.metadata);
+        if !plan::is_foreign(job) && self.claim(job, &pods, orphans).await? {
+            return Ok(Some(claim::RECHECK));
+        }
+        let mut plan = self.plan(job, &pods, may_write);
+        *action = plan.action;
+        if !self.context.config.job_pod_replacement_policy && !plan::is_foreign(job) && !plan::is_finished(job) {
+            plan.status.terminating = None;
+        }
+        if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
+            plan.status.start_time.clone_from(&job.status.start_time);
+        }
+        self.write_status(key, job, &plan.status).await?;
+        if let Some((result, reason)) = plan.end {
+            metrics::job_finished(completion_mode(job), result, reason);
+        }
+        plan.events.iter().for_each(|event| self.events.record(&Gvr::JOBS, &job.metadata, event));
+        self.release_all(&plan.release).await?;
+        self.release_all(&plan.retire).await?;
+        let doomed: Vec<_> = plan.kill.iter().chain(&plan.retire).cloned().collect();
+        self.delete(key, job, &doomed).await?;
+        if doomed.is_empty() {
+            self.confirm_pods(key, job, &pods).await?;
+            self.create(key, job, &plan.create).await?;
+        }
+        Ok(plan.recheck)
+    }
+}
+
+fn completion_mode(job: &Job) -> &'static str {
+    if is_indexed(job) { "Indexed" } else { "NonIndexed" }
 }
 
 queued!(Jobs, "job");
@@ -229,29 +269,13 @@ impl Controller for Jobs {
         if !config.job_pod_replacement_policy {
             Arc::make_mut(&mut job).spec.pod_replacement_policy = None;
         }
-        let may_write = self.expectations.satisfied(key);
-        let Candidates { owned: pods, orphans } = self.context.pods_by_owner.candidates(&job.metadata);
-        if !plan::is_foreign(&job) && self.claim(&job, &pods, orphans).await? {
-            return Ok(Some(claim::RECHECK));
+        let began = Instant::now();
+        let mut action = Action::default();
+        let outcome = self.run(key, &job, &mut action).await;
+        if !plan::is_foreign(&job) && !plan::is_finished(&job) {
+            metrics::job_synced(completion_mode(&job), outcome.is_ok(), action.label(), began.elapsed());
         }
-        let mut plan = self.plan(&job, &pods, may_write);
-        if !config.job_pod_replacement_policy && !plan::is_foreign(&job) && !plan::is_finished(&job) {
-            plan.status.terminating = None;
-        }
-        if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
-            plan.status.start_time.clone_from(&job.status.start_time);
-        }
-        self.write_status(key, &job, &plan.status).await?;
-        plan.events.iter().for_each(|event| self.events.record(&Gvr::JOBS, &job.metadata, event));
-        self.release_all(&plan.release).await?;
-        self.release_all(&plan.retire).await?;
-        let doomed: Vec<_> = plan.kill.iter().chain(&plan.retire).cloned().collect();
-        self.delete(key, &job, &doomed).await?;
-        if doomed.is_empty() {
-            self.confirm_pods(key, &job, &pods).await?;
-            self.create(key, &job, &plan.create).await?;
-        }
-        Ok(plan.recheck)
+        outcome
     }
 }
 

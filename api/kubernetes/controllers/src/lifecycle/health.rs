@@ -83,7 +83,12 @@ pub(super) fn readiness(node: &Node) -> &str {
 
 /// Whether a node has a taint that evicts its pods because it is not ready.
 pub(super) fn is_evicted(node: &Node) -> bool {
-    node.spec.taints.iter().any(|taint| taint.is(NOT_READY, "NoExecute") || taint.is(UNREACHABLE, "NoExecute"))
+    node.spec.taints.iter().any(evicts)
+}
+
+/// Whether this is such a taint.
+pub(super) fn evicts(taint: &Taint) -> bool {
+    taint.is(NOT_READY, "NoExecute") || taint.is(UNREACHABLE, "NoExecute")
 }
 
 /// Returns the deprecated labels of system and architecture that do not match the current ones, with their values.

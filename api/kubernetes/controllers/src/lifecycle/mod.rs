@@ -24,6 +24,7 @@ use crate::control;
 use crate::controller::{Controller, queued, spawn_supervised, start};
 use crate::error::Error;
 use crate::events::Events;
+use crate::metrics;
 use crate::periodic::Ticker;
 use crate::startup::{Startup, reads};
 use crate::view::{Lease, Node, Seconds, now_seconds, rfc3339};
@@ -160,6 +161,7 @@ impl Nodes {
                 *if is_ready { &mut count.0 } else { &mut count.1 } += 1;
             }
         }
+        counts.keys().for_each(|zone| metrics::nodes_evicted(zone, 0));
         let counts = counts.into_iter().map(|(zone, count)| (zone.to_string(), count)).collect();
         let was_suspended = known.eviction_queue.suspended;
         let elapsed = self.started.elapsed().as_secs_f64();
@@ -274,9 +276,11 @@ impl Controller for Nodes {
         }
         if let Some(taints) = health::taints(&node, self.eviction(key), now) {
             let meta = &node.metadata;
+            let starts_eviction = !health::is_evicted(&node) && taints.iter().any(health::evicts);
             let taints = Some(taints).filter(|taints| !taints.is_empty());
             let patch = json!({"metadata": control::guard(meta), "spec": {"taints": taints}});
             self.context.api(&Gvr::NODES).patch(meta, &patch).await?;
+            metrics::nodes_evicted(&node.zone, u64::from(starts_eviction));
         }
         if crate::view::condition(&node.conditions, "Ready").is_some_and(|ready| ready.status == "Unknown") {
             self.mark_pods(&node, now).await?;

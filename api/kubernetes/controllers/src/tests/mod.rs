@@ -10,6 +10,7 @@ mod custom;
 mod deletions;
 mod gated;
 mod isolation;
+mod metrics;
 mod network;
 mod nodes;
 mod poll;

@@ -58,6 +58,8 @@ async fn a_silent_node_is_tainted_emptied_and_welcomed_back() {
     assert_eq!(condition(&lost, "Ready"), "Unknown");
     let unreachable = "node.kubernetes.io/unreachable";
     assert_eq!(taints(&lost), [(unreachable, "NoExecute"), (unreachable, "NoSchedule")]);
+    let evictions = "node_collector_evictions_total{zone=\":\0:z1\"}";
+    poll::until(evictions, async || (metrics::sample(evictions) > 0.0).then_some(()).ok_or("0")).await;
     // The simulation binds pods to unhealthy nodes as well. They are evicted in turn.
     cluster
         .until_list(&Gvr::EVENTS, |events| events.iter().any(|event| event["reason"] == "TaintManagerEviction"))

@@ -58,6 +58,32 @@ pub(super) struct Plan {
 
     pub recheck: Option<Duration>,
     pub events: Vec<Notice>,
+    pub action: Action,
+    /// Result and reason, if the new status ends the Job.
+    pub end: Option<(&'static str, &'static str)>,
+}
+
+/// What a run is about, for the metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Action {
+    /// The number of pods is not checked, because the Job ends or the cache is behind.
+    #[default]
+    Reconciling,
+    Tracking,
+    /// Also while a backoff delays them.
+    PodsCreated,
+    PodsDeleted,
+}
+
+impl Action {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Action::Reconciling => "reconciling",
+            Action::Tracking => "tracking",
+            Action::PodsCreated => "pods_created",
+            Action::PodsDeleted => "pods_deleted",
+        }
+    }
 }
 
 /// Pod to create.
@@ -322,6 +348,7 @@ impl Planner<'_> {
         }
         self.note_suspension(suspended);
         if suspended {
+            self.plan.action = Action::PodsDeleted;
             self.plan.retire = self.active();
             self.plan.retire.truncate(BURST);
         } else {
@@ -440,9 +467,13 @@ impl Planner<'_> {
                     self.plan.events.push(Notice::warning("TooManySucceededPods", message));
                 }
                 self.plan.events.push(Notice::normal("Completed", "Job completed"));
+                let reason = if found.reason == "SuccessPolicy" { "SuccessPolicy" } else { "CompletionsReached" };
+                self.plan.end = Some(("succeeded", reason));
             } else {
                 let reason = FAILURE_REASONS.into_iter().find(|reason| *reason == found.reason);
-                self.plan.events.push(Notice::warning(reason.unwrap_or("BackoffLimitExceeded"), found.message));
+                let reason = reason.unwrap_or("BackoffLimitExceeded");
+                self.plan.events.push(Notice::warning(reason, found.message));
+                self.plan.end = Some(("failed", reason));
             }
             return;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kelson_common::sort;
 
-use super::{BURST, NewPod, Planner, index_failures, is_indexed, limit, only_replaces_failed};
+use super::{Action, BURST, NewPod, Planner, index_failures, is_indexed, limit, only_replaces_failed};
 use crate::job::backoff::finished_time;
 use crate::job::policy::{FailureAction, failure_action};
 use crate::view::{Job, Phase, Pod, Seconds};
@@ -33,6 +33,8 @@ impl Planner<'_> {
             None if self.succeeded() > 0 => count,
             None => parallelism,
         };
+        let deletes = count > wanted.max(0) || !self.plan.retire.is_empty();
+        self.plan.action = if deletes { Action::PodsDeleted } else { Action::Tracking };
         if count > wanted {
             let surplus = usize::try_from(count - wanted.max(0)).unwrap_or(0).min(BURST);
             sort::by_key(&mut active, |pod| worth(pod));
@@ -43,6 +45,9 @@ impl Planner<'_> {
         let missing = usize::try_from(wanted - count - terminating).unwrap_or(0).min(BURST);
         if missing == 0 {
             return;
+        }
+        if !deletes {
+            self.plan.action = Action::PodsCreated;
         }
         if self.job.spec.backoff_limit_per_index.is_none() {
             let wait = self.backoff.remaining(self.now);

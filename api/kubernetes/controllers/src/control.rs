@@ -269,7 +269,12 @@ pub(crate) async fn delete_pods(
 ) -> Result<(), Error> {
     let (_, outcome) = slow_start(pods.len(), MAX_IN_FLIGHT, async |at| {
         let pod = &pods[at].metadata;
-        ResourceClient::new(client, &Gvr::PODS).delete(pod).await?;
+        let deleted = ResourceClient::new(client, &Gvr::PODS).delete(pod).await;
+        // A conflict means that another pod has the name by now.
+        if let Some(error) = deleted.as_ref().err().filter(|error| !error.is_stale()) {
+            events.warning(gvr, owner, "FailedDelete", &format!("Error deleting: {error}"));
+        }
+        deleted?;
         events.normal(gvr, owner, "SuccessfulDelete", &format!("Deleted pod: {}", pod.name));
         Ok(())
     })

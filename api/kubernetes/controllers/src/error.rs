@@ -33,6 +33,12 @@ impl Error {
         }
     }
 
+    /// Whether the API server has answered with a failure that a newer version of the object does not resolve, such as
+    /// that of a policy or of a webhook that is down.
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self, Error::Api(ApiError::Status { .. })) && !self.is_stale()
+    }
+
     /// Whether the store has refused a write for lack of space.
     pub(crate) fn is_store_full(&self) -> bool {
         matches!(self, Error::Api(error) if error.is_store_full())

@@ -1,5 +1,7 @@
 //! Writes to the ControllerRevisions of DaemonSets and StatefulSets.
 
+use std::sync::Arc;
+
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -76,4 +78,12 @@ pub(crate) async fn dry_run_rollback<T: Keyed>(
 pub(crate) async fn renumber(client: &Client, revision: &ObjectMeta, number: i64) -> Result<(), Error> {
     let patch = json!({"metadata": control::guard(revision), "revision": number});
     ResourceClient::new(client, &Gvr::CONTROLLER_REVISIONS).patch(revision, &patch).await
+}
+
+/// Deletes old revisions. It comes last in a run, so that a refusal holds up neither pods nor the status.
+pub(crate) async fn delete_all(client: &Client, revisions: &[Arc<ControllerRevision>]) -> Result<(), Error> {
+    for revision in revisions {
+        ResourceClient::new(client, &Gvr::CONTROLLER_REVISIONS).delete(&revision.metadata).await?;
+    }
+    Ok(())
 }

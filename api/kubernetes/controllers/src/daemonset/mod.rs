@@ -112,8 +112,13 @@ impl DaemonSets {
         ownership::apply(self.context.api(&Gvr::PODS), &Gvr::DAEMON_SETS, &set.metadata, claims).await
     }
 
-    /// Writes the revision history. Returns the hash of the current revision, or `None` if another run is needed first.
-    async fn keep_history(&self, set: &DaemonSet, pods: &[Arc<Pod>]) -> Result<Option<String>, Error> {
+    /// Writes the revision history. Returns the hash of the current revision and the revisions to delete, or `None` if
+    /// another run is needed first.
+    async fn keep_history(
+        &self,
+        set: &DaemonSet,
+        pods: &[Arc<Pod>],
+    ) -> Result<Option<(String, Vec<Arc<ControllerRevision>>)>, Error> {
         let revisions =
             ownership::revisions(&self.context, &Gvr::DAEMON_SETS, &set.metadata, &set.spec.selector).await?;
         let newest = revisions.last().cloned();
@@ -143,10 +148,7 @@ impl DaemonSets {
         if let Some((revision, number)) = renumber {
             revision::renumber(client, &revision.metadata, number).await?;
         }
-        for revision in remove {
-            self.context.api(&Gvr::CONTROLLER_REVISIONS).delete(&revision.metadata).await?;
-        }
-        Ok(Some(hash))
+        Ok(Some((hash, remove)))
     }
 
     /// Deletes further revisions of the current template, and moves their pods to the revision with this hash.
@@ -274,7 +276,7 @@ impl Controller for DaemonSets {
         }
         let may_write = self.expectations.satisfied(key);
         let pods = self.claimed(&set).await?;
-        let Some(hash) = self.keep_history(&set, &pods).await? else { return Ok(None) };
+        let Some((hash, surplus)) = self.keep_history(&set, &pods).await? else { return Ok(None) };
         let requirements = NodeRequirements::of(&set.spec.template.value());
         let now = now_seconds();
         let may_retry = |node: &str| self.may_retry(key, node);
@@ -291,6 +293,7 @@ impl Controller for DaemonSets {
             outcome => outcome?,
         }
         carried?;
+        revision::delete_all(&self.context.client, &surplus).await?;
         Ok(plan.recheck)
     }
 }

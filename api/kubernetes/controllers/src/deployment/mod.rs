@@ -128,7 +128,11 @@ impl Deployments {
                 false => set.clone(),
             });
         }
-        let deployment = self.context.api(&Gvr::DEPLOYMENTS).rewrite(&deployment.metadata).await?;
+        let deployment = match self.context.api(&Gvr::DEPLOYMENTS).rewrite(&deployment.metadata).await {
+            // Kubernetes needs no such write for a rollout. Without it, a dry run on the ReplicaSet finds the defaults.
+            Err(error) if error.is_refusal() => Arc::new(deployment.clone()),
+            outcome => outcome?,
+        };
         Ok(Some((deployment, rewritten)))
     }
 

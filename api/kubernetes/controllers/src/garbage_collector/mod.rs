@@ -404,12 +404,15 @@ impl GarbageCollector {
         // A list may have completed since the decision.
         let dependents = self.graph.lock().dependents_of(uid);
         let owner = [uid.to_string()];
+        let mut disowned = Ok(());
         for dependent in &dependents {
             let found = self.graph.lock().get(dependent).cloned();
             if let Some(found) = found {
-                self.disown(dependent, &found, &owner).await?;
+                // A protected dependent does not hold up the others.
+                disowned = disowned.and(self.disown(dependent, &found, &owner).await);
             }
         }
+        disowned?;
         self.remove_finalizer(uid, object, ORPHAN).await
     }
 }

@@ -187,8 +187,7 @@ impl Jobs {
         let meta = &job.metadata;
         // An outdated status lacks the pods that were counted since, so the run would replace them. The conflict of
         // the write ends that run.
-        let is_outdated = self.replaced.lock().get(key) == Some(&meta.resource_version);
-        if *status == job.status && !is_outdated {
+        if *status == job.status && !self.is_outdated(key, job) {
             self.replaced.lock().remove(key);
             return Ok(());
         }
@@ -214,6 +213,11 @@ impl Jobs {
         Ok(())
     }
 
+    /// Whether the cache lacks the last status that was written.
+    fn is_outdated(&self, key: &Key, job: &Job) -> bool {
+        self.replaced.lock().get(key) == Some(&job.metadata.resource_version)
+    }
+
     /// Plans and carries out one run, and notes in `action` what it is about.
     async fn run(&self, key: &Key, job: &Job, action: &mut Action) -> Result<Option<Duration>, Error> {
         let may_write = self.expectations.satisfied(key);
@@ -229,12 +233,20 @@ impl Jobs {
         if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
             plan.status.start_time.clone_from(&job.status.start_time);
         }
-        self.write_status(key, job, &plan.status).await?;
-        if let Some((result, reason)) = plan.end {
-            metrics::job_finished(completion_mode(job), result, reason);
-        }
-        plan.events.iter().for_each(|event| self.events.record(&Gvr::JOBS, &job.metadata, event));
-        self.release_all(&plan.release).await?;
+        // Finished pods keep their finalizers until a status counts them, so others can start without one. Only the
+        // failure of a Job must be stored first, since its reason can vanish with the pods.
+        let needs_status = self.is_outdated(key, job) || !plan.kill.is_empty();
+        let tracked = match self.write_status(key, job, &plan.status).await {
+            Ok(()) => {
+                if let Some((result, reason)) = plan.end {
+                    metrics::job_finished(completion_mode(job), result, reason);
+                }
+                plan.events.iter().for_each(|event| self.events.record(&Gvr::JOBS, &job.metadata, event));
+                self.release_all(&plan.release).await
+            }
+            Err(error) if needs_status || !error.is_refusal() => return Err(error),
+            refused => refused,
+        };
         self.release_all(&plan.retire).await?;
         let doomed: Vec<_> = plan.kill.iter().chain(&plan.retire).cloned().collect();
         self.delete(key, job, &doomed).await?;
@@ -242,7 +254,7 @@ impl Jobs {
             self.confirm_pods(key, job, &pods).await?;
             self.create(key, job, &plan.create).await?;
         }
-        Ok(plan.recheck)
+        tracked.map(|()| plan.recheck)
     }
 }
 

@@ -77,8 +77,11 @@ fn conditions(set: &ReplicaSet, pods: &[Arc<Pod>], failure: Option<&Error>, now:
     let mut conditions = set.status.conditions.clone();
     match failure {
         Some(error) if crate::view::condition(&conditions, FAILURE).is_none() => {
-            let reason = if missing(set, pods) > 0 { "FailedCreate" } else { "FailedDelete" };
-            conditions.push(Condition::new(FAILURE, "True", reason, error.to_string(), timestamp::format(now)));
+            let (reason, message) = match missing(set, pods) {
+                1.. => ("FailedCreate", error.to_string()),
+                _ => ("FailedDelete", format!("unable to delete pods: {error}")),
+            };
+            conditions.push(Condition::new(FAILURE, "True", reason, message, timestamp::format(now)));
         }
         Some(_) => {}
         // The condition is removed by the first run without missing pods.

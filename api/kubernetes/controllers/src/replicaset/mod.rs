@@ -141,11 +141,9 @@ impl ReplicaSets {
     async fn delete(&self, key: &Key, set: &ReplicaSet, doomed: &[Arc<Pod>]) -> Result<(), Error> {
         self.expectations.expect(key, 0, doomed.iter().map(|pod| pod.metadata.uid.clone()));
         let outcome = control::delete_pods(&self.context.client, &self.events, &self.gvr, &set.metadata, doomed).await;
-        if let Err(error) = &outcome {
+        if outcome.is_err() {
             // Some writes were not attempted, so the next run must not wait for them.
             self.expectations.forget(key);
-            let message = format!("Error deleting: {error}");
-            self.events.warning(&self.gvr, &set.metadata, "FailedDelete", &message);
         }
         outcome
     }

@@ -40,6 +40,8 @@ const MAX_REVISION_PREFIX: usize = 223;
 
 /// Templates of a StatefulSet and the names of their revisions.
 struct Revisions {
+    /// Those beyond the limit of the history.
+    surplus: Vec<Arc<ControllerRevision>>,
     names: RevisionNames,
     /// Template before the current update.
     current: Value,
@@ -47,6 +49,17 @@ struct Revisions {
 
 /// Template of a StatefulSet and uid of a revision.
 type EqualTemplates = (Canonical, Arc<str>);
+
+/// A write for a pod, with the reasons of its Events.
+#[derive(Clone, Copy)]
+struct Verb {
+    name: &'static str,
+    success: &'static str,
+    failure: &'static str,
+}
+
+const UPDATE: Verb = Verb { name: "Update", success: "SuccessfulUpdate", failure: "FailedUpdate" };
+const DELETE: Verb = Verb { name: "Delete", success: "SuccessfulDelete", failure: "FailedDelete" };
 
 /// The StatefulSet controller.
 pub(crate) struct StatefulSets {
@@ -114,6 +127,20 @@ impl StatefulSets {
         ownership::apply(self.context.api(&Gvr::PODS), &Gvr::STATEFUL_SETS, &set.metadata, claims).await
     }
 
+    /// Records the outcome of a write for a pod, and returns it. A conflict is not worth an Event.
+    fn report(&self, set: &StatefulSet, verb: Verb, pod: &str, outcome: Result<(), Error>) -> Result<(), Error> {
+        let meta = &set.metadata;
+        let step = format!("{} Pod {pod} in StatefulSet {}", verb.name, meta.name);
+        match &outcome {
+            Ok(()) => self.events.normal(&Gvr::STATEFUL_SETS, meta, verb.success, &format!("{step} successful")),
+            Err(error) if error.is_stale() => {}
+            Err(error) => {
+                self.events.warning(&Gvr::STATEFUL_SETS, meta, verb.failure, &format!("{step} failed error: {error}"));
+            }
+        }
+        outcome
+    }
+
     /// Restores the labels with the name and ordinal of pods, which adopted ones can lack.
     async fn restore_identities(&self, set: &StatefulSet, pods: &[Arc<Pod>]) -> Result<(), Error> {
         for pod in pods.iter().filter(|pod| pod.is_active()) {
@@ -121,9 +148,8 @@ impl StatefulSets {
             if pod.labels.get(POD_NAME).is_none_or(|name| **name != *meta.name) {
                 let index = set.ordinal(&meta.name).map(|ordinal| ordinal.to_string());
                 let patch = json!({"metadata": {"uid": meta.uid, "labels": {POD_NAME: meta.name, POD_INDEX: index}}});
-                self.context.api(&Gvr::PODS).patch(meta, &patch).await?;
-                let message = format!("Update Pod {} in StatefulSet {} successful", meta.name, set.metadata.name);
-                self.events.normal(&Gvr::STATEFUL_SETS, &set.metadata, "SuccessfulUpdate", &message);
+                let updated = self.context.api(&Gvr::PODS).patch(meta, &patch).await;
+                self.report(set, UPDATE, &meta.name, updated)?;
             }
         }
         Ok(())
@@ -155,11 +181,9 @@ impl StatefulSets {
             current: current.map_or_else(|| update.clone(), |revision| revision.metadata.name.to_string()),
             update,
         };
-        for revision in history::surplus(set, &revisions, pods, [&names.current, &names.update]) {
-            self.context.api(&Gvr::CONTROLLER_REVISIONS).delete(&revision.metadata).await?;
-        }
+        let surplus = history::surplus(set, &revisions, pods, [&names.current, &names.update]);
         let current = current.map_or_else(|| set.spec.template.value(), |revision| revision.template_value());
-        Ok(Some(Revisions { names, current }))
+        Ok(Some(Revisions { names, current, surplus }))
     }
 
     /// Whether the current template is that of a revision, with defaults that a later release added.
@@ -264,7 +288,9 @@ impl StatefulSets {
                 let patch = json!({"metadata": {
                     "uid": found.uid, "resourceVersion": found.resource_version, "ownerReferences": owners,
                 }});
-                self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await?;
+                if let failed @ Err(_) = self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await {
+                    return self.report(set, UPDATE, &pod.metadata.name, failed);
+                }
             }
         }
         Ok(())
@@ -316,17 +342,18 @@ impl StatefulSets {
         if plan.create.is_empty() && plan.delete.is_empty() {
             return Ok(());
         }
-        let meta = &set.metadata;
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
         let (created, outcome) =
             slow_start(plan.create.len(), 1, async |at| self.create(set, revisions, plan.create[at]).await).await;
         self.expectations.created(key, plan.create.len() - created);
-        let (_, deleted) = slow_start(plan.delete.len(), 1, async |at| {
-            let pod = &plan.delete[at].metadata;
-            self.context.api(&Gvr::PODS).delete(pod).await?;
-            let message = format!("Delete Pod {} in StatefulSet {} successful", pod.name, meta.name);
-            self.events.normal(&Gvr::STATEFUL_SETS, meta, "SuccessfulDelete", &message);
-            Ok(())
+        // While a pod cannot be created, neither an update nor a scale-down takes running ones away.
+        let (doomed, spared): (Vec<_>, Vec<_>) =
+            plan.delete.iter().partition(|pod| outcome.is_ok() || pod.is_finished());
+        spared.iter().for_each(|pod| self.expectations.deleted(key, &pod.metadata.uid));
+        let (_, deleted) = slow_start(doomed.len(), 1, async |at| {
+            let pod = &doomed[at].metadata;
+            let deleted = self.context.api(&Gvr::PODS).delete(pod).await;
+            self.report(set, DELETE, &pod.name, deleted)
         })
         .await;
         if deleted.is_err() {
@@ -368,15 +395,19 @@ impl Controller for StatefulSets {
         let plan = plan::plan(&set, &pods, &revisions.names, self.context.features, now_seconds());
         let mut carried = Ok(());
         if may_write {
-            self.restore_identities(&set, &pods).await?;
-            self.update_claim_owners(&set, &pods).await?;
-            carried = self.carry_out(key, &set, &revisions, &plan).await;
+            let writes = async {
+                self.restore_identities(&set, &pods).await?;
+                self.update_claim_owners(&set, &pods).await?;
+                self.carry_out(key, &set, &revisions, &plan).await
+            };
+            carried = writes.await;
         }
         match self.write_status(&set, &plan.status).await {
             Err(error) if error.is_not_found() => return Ok(None),
             outcome => outcome?,
         }
-        carried?;
+        let pruned = revision::delete_all(&self.context.client, &revisions.surplus).await;
+        carried.and(pruned)?;
         Ok(plan.recheck)
     }
 }

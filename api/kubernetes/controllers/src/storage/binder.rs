@@ -334,7 +334,12 @@ impl VolumeBinder {
             return self.set_claim_phase(claim, "Pending").await;
         }
         let patch = json!({"metadata": {"annotations": {PROVISIONER: provisioner, PROVISIONER_BETA: provisioner}}});
-        let written = self.patch::<VolumeClaim>(&Gvr::VOLUME_CLAIMS, &claim.metadata, "", patch).await?;
+        let written = self.patch::<VolumeClaim>(&Gvr::VOLUME_CLAIMS, &claim.metadata, "", patch).await;
+        if let Some(error) = written.as_ref().err().filter(|error| !error.is_stale()) {
+            let message = format!("Error saving claim: {error}");
+            self.events.warning(&Gvr::VOLUME_CLAIMS, &claim.metadata, "ProvisioningFailed", &message);
+        }
+        let written = written?;
         let message = format!(
             "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the \
              system administrator. If volume creation is delayed, please verify that the provisioner is running and \

@@ -15,6 +15,7 @@ mod network;
 mod nodes;
 mod poll;
 mod quota;
+mod refusals;
 mod roles;
 mod services;
 mod shutdown;

@@ -1,0 +1,153 @@
+//! Controllers whose own writes are refused for a while, as by a webhook or a policy.
+
+use bytes::Bytes;
+use http::Method;
+use kelson_wire::kube::{Body, BoxError, full};
+use parking_lot::Mutex;
+
+use super::roles::job_spec;
+use super::*;
+
+/// The requests to refuse: a method and a part of the path.
+type Rule = Arc<Mutex<Option<(Method, &'static str)>>>;
+
+struct Refusing(Arc<dyn Transport>, Rule);
+
+#[async_trait::async_trait]
+impl Transport for Refusing {
+    async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        // The mark lets a rule name the end of a path.
+        let path = format!("{}$", request.uri().path());
+        let rule = self.1.lock().clone();
+        if rule.is_some_and(|(method, part)| *request.method() == method && path.contains(part)) {
+            return Ok(http::Response::builder().status(403).body(full(r#"{"message":"no"}"#))?);
+        }
+        self.0.call(request).await
+    }
+}
+
+async fn refusing_cluster() -> (Cluster, Rule) {
+    let store = Arc::new(ModelStore::new());
+    let gateway = Gateway::start(store, kelson_kube::Config::without_controllers()).await.unwrap();
+    let rule = Rule::default();
+    let shared = rule.clone();
+    let wrap = move |inner: Arc<dyn Transport>| -> Arc<dyn Transport> { Arc::new(Refusing(inner, shared.clone())) };
+    (Cluster::with_accounts(&gateway, 1, Config::default(), wrap).await, rule)
+}
+
+/// Waits until an object has had an Event with a reason so many times, and returns its message.
+async fn event(cluster: &Cluster, kind: &str, reason: &str, count: u64) -> String {
+    let is_it = |event: &Value| {
+        event["involvedObject"]["kind"] == kind && event["reason"] == reason && event["count"].as_u64() >= Some(count)
+    };
+    let events = cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(is_it)).await;
+    events.into_iter().find(|event| is_it(event)).unwrap()["message"].as_str().unwrap().into()
+}
+
+fn daemon_set() -> Value {
+    let mut set = deployment(1);
+    set["spec"].as_object_mut().unwrap().remove("replicas");
+    set
+}
+
+fn with_image(image: &str) -> Value {
+    json!({"spec": {"revisionHistoryLimit": 0, "template": template(image)}})
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_deletion_of_a_pod_is_reported_and_repeated() {
+    let mut parallel = job_spec(None);
+    parallel["parallelism"] = json!(1);
+    let job = json!({"metadata": {"name": "web"}, "spec": parallel});
+    let nowhere = json!({"template": {"spec": {"nodeSelector": {"no": "node"}}}});
+    for (gvr, object, emptied, message) in [
+        (Gvr::JOBS, job, json!({"parallelism": 0}), "Error deleting: no"),
+        (Gvr::DAEMON_SETS, daemon_set(), nowhere, "Error deleting: no"),
+        (
+            Gvr::STATEFUL_SETS,
+            deployment(1),
+            json!({"replicas": 0}),
+            "Delete Pod web-0 in StatefulSet web failed error: no",
+        ),
+    ] {
+        let (cluster, rule) = refusing_cluster().await;
+        cluster.create(&gvr, object).await;
+        cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1).await;
+        *rule.lock() = Some((Method::DELETE, "/pods/"));
+        cluster.patch(&gvr, "web", json!({"spec": emptied})).await;
+        assert_eq!(event(&cluster, gvr.kind, "FailedDelete", 1).await, message);
+        *rule.lock() = None;
+        cluster.until_list(&Gvr::PODS, <[Value]>::is_empty).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_goes_on_while_its_pods_cannot_be_counted() {
+    for refused in ["/jobs/work/status", "/pods/"] {
+        let (cluster, rule) = refusing_cluster().await;
+        *rule.lock() = Some((Method::PATCH, refused));
+        let mut spec = job_spec(Some("0"));
+        spec["completions"] = json!(3);
+        cluster.create(&Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": spec})).await;
+        cluster.until_list(&Gvr::PODS, |pods| pods.len() == 3).await;
+        *rule.lock() = None;
+        let job = cluster.until(&Gvr::JOBS, "work", |job| condition(job, "Complete") == "True").await;
+        assert_eq!((&job["status"]["succeeded"], cluster.list(&Gvr::PODS).await.len()), (&json!(3), 3));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stateful_set_that_cannot_create_pods_deletes_no_running_one() {
+    let (cluster, rule) = refusing_cluster().await;
+    let mut set = deployment(1);
+    set["spec"]["podManagementPolicy"] = json!("Parallel");
+    cluster.create(&Gvr::STATEFUL_SETS, set).await;
+    cluster.until(&Gvr::STATEFUL_SETS, "web", |found| is_rolled_out(found, 1)).await;
+    *rule.lock() = Some((Method::POST, "/pods$"));
+    cluster.patch(&Gvr::STATEFUL_SETS, "web", json!({"spec": {"ordinals": {"start": 1}}})).await;
+    event(&cluster, "StatefulSet", "FailedCreate", 2).await;
+    let pod = cluster.get(&Gvr::PODS, "web-0").await;
+    assert!(pod.is_object() && pod["metadata"]["deletionTimestamp"].is_null(), "{pod}");
+    *rule.lock() = None;
+    cluster.until(&Gvr::PODS, "web-0", Value::is_null).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn protected_revisions_hold_up_no_rollout() {
+    for (gvr, object) in [(Gvr::STATEFUL_SETS, deployment(1)), (Gvr::DAEMON_SETS, daemon_set())] {
+        let (cluster, rule) = refusing_cluster().await;
+        *rule.lock() = Some((Method::DELETE, "/controllerrevisions/"));
+        cluster.create(&gvr, object).await;
+        for image in ["v1", "v2", "v3", "v4"] {
+            cluster.patch(&gvr, "web", with_image(image)).await;
+            let runs_it =
+                |pod: &Value| pod["spec"]["containers"][0]["image"] == image && condition(pod, "Ready") == "True";
+            cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1 && runs_it(&pods[0])).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deployment_that_only_users_may_change_is_rolled_out() {
+    let (cluster, rule) = refusing_cluster().await;
+    *rule.lock() = Some((Method::PATCH, "/deployments/web$"));
+    cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
+    cluster.until(&Gvr::DEPLOYMENTS, "web", |found| is_rolled_out(found, 1)).await;
+    // An added field looks like a default of a later version.
+    cluster.patch(&Gvr::DEPLOYMENTS, "web", json!({"spec": {"template": {"spec": {"hostname": "h"}}}})).await;
+    cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1 && pods[0]["spec"]["hostname"] == "h").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_that_cannot_be_passed_to_its_provisioner_says_so() {
+    let (cluster, rule) = refusing_cluster().await;
+    *rule.lock() = Some((Method::PATCH, "/persistentvolumeclaims/data$"));
+    cluster.create(&Gvr::STORAGE_CLASSES, json!({"metadata": {"name": "fast"}, "provisioner": "example.com/d"})).await;
+    let resources = json!({"requests": {"storage": "1Gi"}});
+    let spec = json!({"storageClassName": "fast", "accessModes": ["ReadWriteOnce"], "resources": resources});
+    cluster.create(&Gvr::VOLUME_CLAIMS, json!({"metadata": {"name": "data"}, "spec": spec})).await;
+    let is_reported = |event: &Value| event["message"] == "Error saving claim: no";
+    cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(is_reported)).await;
+    *rule.lock() = None;
+    event(&cluster, "PersistentVolumeClaim", "ExternalProvisioning", 1).await;
+}

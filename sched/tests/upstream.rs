@@ -106,6 +106,26 @@ fn devices(rng: &mut StdRng) -> Gear {
     gear
 }
 
+/// Removes the claims that follow an unallocated one with admin access. Up to 1.37.3, kube-scheduler keeps its devices
+/// from them. The naive model checks this case.
+fn ending_at_admin_access(template: Arc<PodTemplate>, gear: &Gear) -> Arc<PodTemplate> {
+    let has_admin_access = |one: &PodResourceClaim| {
+        let (PodResourceClaim::Named(name) | PodResourceClaim::Generated { claim: name, .. }) = one else {
+            return false;
+        };
+        gear.claims.get(&(template.namespace.clone(), name.clone())).is_some_and(|claim| {
+            claim.allocation.is_none() && claim.requests.iter().flat_map(|one| &one.choices).any(|choice| choice.admin)
+        })
+    };
+    let Some(last) = template.claims.iter().position(has_admin_access) else { return template };
+    let mut template = (*template).clone();
+    template.claims.truncate(last + 1);
+    if !std::mem::take(&mut template.device_backed).is_empty() {
+        template.requests.resources.extended.retain(|(name, _)| &**name != consumable::EXTENDED_RESOURCE);
+    }
+    Arc::new(template)
+}
+
 struct Snapshot {
     value: Value,
     /// Result of the core.
@@ -197,7 +217,7 @@ fn snapshot(seed: u64) -> Snapshot {
         asked =
             Arc::new(PodTemplate { namespace, claims, uid, images, tolerations: vec![any], ..PodTemplate::default() });
     }
-    let asked = completed(&mut rng, asked);
+    let asked = ending_at_admin_access(completed(&mut rng, asked), &gear);
     let class = cluster.class(&asked);
     let (mut answer, refused) = answer(&cluster, &class, &profile.weights);
     let claims = if asked.claims.is_empty() { [0, 0] } else { [answer.feasible.len(), refused] };

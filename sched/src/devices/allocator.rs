@@ -374,14 +374,14 @@ impl<'a> Allocator<'a> {
         device.is_shared && (!self.inventory.table.shares(row).is_empty() || is_assigned())
     }
 
-    /// Whether a device is free for this request. Requests with admin access can use allocated devices.
+    /// Whether a device is free for this request. A claim gets an exclusive device only once. Admin access neither
+    /// keeps a device from other claims nor is kept from it by them.
     fn is_free(&self, assignment: Assignment) -> bool {
         let Candidate { row, device, .. } = self.candidates[assignment.candidate];
         let same = |have: &&Assignment| !device.is_shared && self.candidates[have.candidate].row == row;
-        if self.choice(assignment).1.admin {
-            return !self.assignments.iter().filter(same).any(|have| have.claim == assignment.claim);
-        }
-        !self.inventory.table.is_allocated(row) && !self.assignments.iter().any(|have| same(&have))
+        let is_admin = self.choice(assignment).1.admin;
+        let excludes = |have: &Assignment| have.claim == assignment.claim || !(is_admin || self.choice(*have).1.admin);
+        (is_admin || !self.inventory.table.is_allocated(row)) && !self.assignments.iter().filter(same).any(excludes)
     }
 
     /// Assigns a device if its counters, capacities, taints and the constraints of the claim allow it. With `required`,

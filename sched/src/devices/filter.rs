@@ -472,6 +472,37 @@ mod tests {
     }
 
     #[test]
+    fn admin_access_keeps_a_device_only_from_its_own_claim() {
+        let admin = || DeviceSubRequest { admin: true, ..choice("", 1) };
+        for choices in [[admin(), choice("", 1)], [choice("", 1), admin()]] {
+            let mut world = World::new(&[("n", 1)]);
+            let request =
+                |at: usize| DeviceRequest { name: format!("r{at}").into(), choices: vec![choices[at].clone()] };
+            world.claim("both", Some(ResourceClaim { requests: vec![request(0), request(1)], ..asking(Vec::new()) }));
+            assert!(world.place_one("both").is_err());
+
+            world.claim("a", Some(asking(vec![choices[0].clone()])));
+            world.claim("b", Some(asking(vec![choices[1].clone()])));
+            let claims = ["a", "b"].map(|name| PodResourceClaim::Named(name.into()));
+            assert_eq!(world.place(claims.into()).1, Ok("n".into()));
+        }
+    }
+
+    #[test]
+    fn the_largest_count_gives_way_to_the_next_choice() {
+        let mut world = World::new(&[("n", 2)]);
+        let largest = usize::try_from(i64::MAX).unwrap();
+        let request = |name: &str, choices| DeviceRequest { name: name.into(), choices };
+        let claim = |requests| Some(ResourceClaim { requests, ..asking(Vec::new()) });
+        world.claim("sum", claim(["a", "b", "c"].map(|name| request(name, vec![choice("", largest)])).into()));
+        assert!(world.place_one("sum").unwrap_err().contains("exceeds the claim limit"));
+
+        let choices = vec![choice("many", largest), choice("one", 1)];
+        world.claim("next", claim(vec![request("a", vec![choice("", 1)]), request("b", choices)]));
+        assert_eq!(world.place_one("next"), Ok("n".into()));
+    }
+
+    #[test]
     fn the_node_with_the_earlier_choice_is_better() {
         let mut world = World::new(&[("one", 1), ("two", 2), ("none", 0)]);
         for _ in 0..20 {

@@ -242,7 +242,8 @@ impl Naive {
             let free = if pick.choice().admin {
                 !earlier.iter().any(|other| other.claim == pick.claim && same(other))
             } else {
-                !taken.contains(&pick.usable.id) && !earlier.iter().any(same)
+                let holds = |other: &Pick<'_>| other.claim == pick.claim || !other.choice().admin;
+                !taken.contains(&pick.usable.id) && !earlier.iter().any(|other| same(other) && holds(other))
             };
             let tolerated = pick
                 .usable

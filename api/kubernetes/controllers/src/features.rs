@@ -96,7 +96,7 @@ impl Features {
 
     /// Whether a volume that is attached to another node is reported as an error, and not as a wait.
     pub(crate) fn reports_multi_attach(self) -> bool {
-        self.minor < 37
+        self.minor < 35
     }
 }
 

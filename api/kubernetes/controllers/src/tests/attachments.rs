@@ -198,3 +198,18 @@ async fn a_csi_driver_takes_over_the_expansion_and_deletion_of_an_in_tree_volume
     assert!(names_driver("pv.kubernetes.io/migrated-to")(&volume));
     assert_eq!(volume["metadata"]["finalizers"], json!(["kubernetes.io/pv-protection"]));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn from_1_35_a_disk_on_another_node_is_a_wait_and_no_error() {
+    for (minor, title) in [(34, "Multi-Attach error"), (35, "Waiting for detach")] {
+        let client = api_server().await;
+        add_node(&client, "old", mounted()).await;
+        add_node(&client, "new", json!({})).await;
+        add_attachment(&client, "old", json!({"persistentVolumeName": "data"})).await;
+        add_pod(&client, "next", "new", add_volume(&client, "data", json!({}), ebs()).await).await;
+        let config = Config { controllers: vec!["attachdetach".into()], ..Config::default() };
+        let cluster = Cluster::with_features(client, 0, config, Features::new(minor, |_| false)).await;
+        let has_title = |event: &Value| event["message"].as_str().is_some_and(|text| text.starts_with(title));
+        cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(has_title)).await;
+    }
+}

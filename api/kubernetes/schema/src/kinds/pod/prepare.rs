@@ -17,12 +17,12 @@ use crate::versions::since;
 
 const OBSERVED: &str = "observedGeneration";
 
-/// A new pod is pending. Before 1.37, it keeps a quality of service class that it was sent with.
+/// A new pod is pending. Quotas and kubelets trust its quality of service class, so in no version can a client choose
+/// it, although Kubernetes allows that before 1.37.
 pub(super) fn create(pod: &mut Map<String, Value>) {
     new_spec(pod);
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let given = pod.get("status").and_then(|status| status["qosClass"].as_str()).filter(|_| !since(37));
-    let mut status = json!({"phase": "Pending", "qosClass": given.unwrap_or_else(|| class_of_spec(spec))});
+    let mut status = json!({"phase": "Pending", "qosClass": class_of_spec(spec)});
     if spec.get("schedulingGates").is_some() {
         status["conditions"] = json!([{
             "type": "PodScheduled",

@@ -1,5 +1,6 @@
 //! Admission plugins that restrict access.
 
+mod advisories;
 mod eviction;
 mod optional;
 mod policies;

@@ -227,3 +227,27 @@ async fn services_are_resolved_to_ready_endpoints() {
     poll::until(async || call(&cluster, &target).await.is_ok()).await;
     assert_eq!(call(&cluster, &target).await.unwrap(), format!("{:?} /p?timeout=10s {{}}", Version::HTTP_11));
 }
+
+#[tokio::test]
+async fn the_path_of_a_webhook_keeps_its_escapes() {
+    let cluster = Cluster::new().await;
+    let webhook = Webhook::start(&["127.0.0.1"]).await;
+    let answer = call(&cluster, &webhook.target("/a%2Fb%3Fc=d%23e")).await.unwrap();
+    assert_eq!(answer, format!("{:?} /a%2Fb%3Fc=d%23e?timeout=10s {{}}", Version::HTTP_2));
+}
+
+#[tokio::test]
+async fn the_redirect_of_a_webhook_is_not_followed() {
+    let cluster = Cluster::new().await;
+    let other = Webhook::start(&["127.0.0.1"]).await;
+    let location = format!("https://{}/other", other.address);
+    let redirect = move |_| {
+        let response = http::Response::builder().status(StatusCode::TEMPORARY_REDIRECT).header("location", &location);
+        std::future::ready(Ok(response.body(full("")).unwrap()))
+    };
+    let webhook = Webhook::with_handler(&["127.0.0.1"], redirect).await;
+    let bundle = STANDARD.encode(format!("{}{}", webhook.identity.certificate, other.identity.certificate));
+    let config = json!({"url": format!("https://{}/", webhook.address), "caBundle": bundle});
+    assert!(call(&cluster, &WebhookTarget::parse(&config).unwrap()).await.is_err());
+    assert_eq!([&webhook, &other].map(|server| server.connections.load(Ordering::Relaxed)), [1, 0]);
+}

@@ -237,6 +237,8 @@ storage:
 
 addresses:
 - {base: endpoints, create: {subsets: [{addresses: [{ip: "::ffff:127.0.0.1"}]}]}, error: may not be in the loopback range}
+- {base: slice, create: {endpoints: [{addresses: [127.0.0.1]}]}, error: may not be in the loopback range}
+- {base: slice, create: {endpoints: [{addresses: [169.254.0.1]}]}, error: may not be in the link-local range}
 - {base: slice, create: {endpoints: [{addresses: ["::ffff:127.0.0.1"]}]}, error: must not be an IPv4-mapped IPv6 address}
 - {base: service, create: {spec: {externalIPs: ["::ffff:127.0.0.1"]}}, error: must not be an IPv4-mapped IPv6 address}
 - base: service

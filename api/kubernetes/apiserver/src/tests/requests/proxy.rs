@@ -88,3 +88,33 @@ async fn the_server_behind_a_proxy_gets_the_parsed_path() {
         assert_eq!(cluster.get(path).await.text, format!("HTTP/1.1 {sent} "), "{path}");
     }
 }
+
+#[tokio::test]
+async fn a_refused_upgrade_leaves_no_tunnel_to_the_server_behind_a_proxy() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let refuse = |_| async {
+        let refusal = http::Response::builder().status(StatusCode::BAD_REQUEST);
+        Ok(refusal.body(kelson_wire::kube::full("no upgrade")).unwrap())
+    };
+    let kubelet = Webhook::with_handler(&["127.0.0.1"], refuse).await;
+    let cluster = with_node(kubelet.address, &kubelet.identity.certificate, true).await;
+    let (mut near, far) = tokio::io::duplex(1 << 16);
+    let gateway = cluster.gateway.clone();
+    let service = hyper::service::service_fn(move |request: Request<hyper::body::Incoming>| {
+        let gateway = gateway.clone();
+        let request = request.map(|_| Bytes::new());
+        async move { Ok::<_, std::convert::Infallible>(gateway.handle(&admin(), request).await) }
+    });
+    let server = hyper::server::conn::http1::Builder::new();
+    tokio::spawn(server.serve_connection(hyper_util::rt::TokioIo::new(far), service).with_upgrades());
+
+    let requests = "GET /api/v1/nodes/n1/proxy/a HTTP/1.1\r\nHost: a\r\n\
+                    Connection: Upgrade\r\nUpgrade: SPDY/3.1\r\n\r\n\
+                    GET /version HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n";
+    near.write_all(requests.as_bytes()).await.unwrap();
+    let mut responses = String::new();
+    tokio::time::timeout(DEADLINE, near.read_to_string(&mut responses)).await.unwrap().unwrap();
+    assert_eq!(responses.matches("no upgrade").count(), 1, "{responses}");
+    assert!(responses.contains("gitVersion"), "the API server answers the second request: {responses}");
+}

@@ -1,5 +1,6 @@
 //! Guards of the API and its clients, which must hold on every path and in every version.
 
+mod logs;
 mod names;
 mod pod_writes;
 mod redirects;

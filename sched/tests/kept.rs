@@ -57,6 +57,26 @@ fn a_namespace_that_changes_sides_is_seen_by_a_plan_that_is_kept() {
 }
 
 #[test]
+fn a_namespace_selector_can_exclude_namespaces() {
+    let mut cluster = cluster();
+    for (id, namespace, team, node) in [(1, "bank", "a", "node-0"), (2, "farm", "b", "node-1")] {
+        cluster.set_namespace(&namespace.into(), Some(pairs("team", team)));
+        let web = PodTemplate { namespace: namespace.into(), labels: pairs("app", "web"), ..PodTemplate::default() };
+        cluster.add_pod(PodId(id), &node.into(), &Arc::new(web), PodState::default());
+    }
+    let mut other_teams = LabelSelector::of_pairs([("team", "a")]);
+    other_teams.requirements[0].operator = kelson_sched::Operator::NotIn;
+    let away = PodAffinityTerm {
+        selector: Some(LabelSelector::of_pairs([("app", "web")])),
+        namespaces: Vec::new(),
+        namespace_selector: Some(other_teams),
+        topology_key: "kubernetes.io/hostname".into(),
+    };
+    let shy = Arc::new(PodTemplate { namespace: "shop".into(), anti_affinity: vec![away], ..PodTemplate::default() });
+    assert_eq!(place(&mut cluster, &shy, 10..20), vec![Arc::<str>::from("node-0"); 10]);
+}
+
+#[test]
 fn a_pod_takes_back_no_promise_but_its_own() {
     let mut cluster = cluster();
     let class = StorageClass { wait_for_consumer: true, ..StorageClass::default() };

@@ -13,6 +13,7 @@ mod isolation;
 mod metrics;
 mod network;
 mod nodes;
+mod patch_releases;
 mod poll;
 mod quota;
 mod refusals;

@@ -49,7 +49,31 @@ impl Authority {
     /// Issues a certificate for these names and addresses only.
     pub fn identity_for(&self, folder: &Path, common_name: &str, hosts: &[&str]) -> Files {
         let hosts: Vec<_> = hosts.iter().map(ToString::to_string).collect();
-        let mut wanted = CertificateParams::new(hosts).expect("parameters");
+        self.issue(folder, common_name, CertificateParams::new(hosts).expect("parameters"))
+    }
+
+    /// Issues a certificate, and writes a revocation list that has only this one.
+    pub fn revoked_identity(&self, folder: &Path, list: &Path) -> Files {
+        let serial_number = rcgen::SerialNumber::from_slice(&[7]);
+        let mut wanted = CertificateParams::default();
+        wanted.serial_number = Some(serial_number.clone());
+        let revocation_time = wanted.not_before;
+        let revoked =
+            rcgen::RevokedCertParams { serial_number, revocation_time, reason_code: None, invalidity_date: None };
+        let revocations = rcgen::CertificateRevocationListParams {
+            this_update: wanted.not_before,
+            next_update: wanted.not_after,
+            crl_number: rcgen::SerialNumber::from_slice(&[1]),
+            issuing_distribution_point: None,
+            revoked_certs: vec![revoked],
+            key_identifier_method: rcgen::KeyIdMethod::Sha256,
+        };
+        let signed = revocations.signed_by(&*self.issuer).expect("a revocation list");
+        std::fs::write(list, signed.pem().expect("PEM")).expect("written");
+        self.issue(folder, "revoked", wanted)
+    }
+
+    fn issue(&self, folder: &Path, common_name: &str, mut wanted: CertificateParams) -> Files {
         wanted.distinguished_name.push(DnType::CommonName, common_name);
         wanted.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         let key = KeyPair::generate().expect("a key");

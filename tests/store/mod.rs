@@ -1,5 +1,6 @@
 //! The store as a replacement for etcd: under its name, with its flags, and compared with a real one if available.
 
+mod advisories;
 mod certificates;
 mod flags;
 pub mod follow;

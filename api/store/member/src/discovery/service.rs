@@ -96,6 +96,8 @@ mod tests {
         let join = |member, own| join(&store, "t", member, own);
         assert_eq!(join(1, "a=http://1:1").await.unwrap_err(), "discovery: size key not found");
         store.put(format!("{PREFIX}/t/_config/size").into(), "2".into(), 0, 0).await.unwrap();
+        store.put(format!("{PREFIX}/negative/_config/size").into(), "-1".into(), 0, 0).await.unwrap();
+        assert_eq!(size(&store, "negative").await.unwrap(), Err("discovery: size key is bad".into()));
         let (first, second) = tokio::join!(join(1, "a=http://1:1"), join(2, "b=http://1:2"));
         assert_eq!(first.unwrap(), "a=http://1:1,b=http://1:2");
         assert_eq!(second.unwrap(), "a=http://1:1,b=http://1:2");

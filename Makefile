@@ -303,6 +303,10 @@ DENY = bash .ci/tool "$(CACHE)/deny" cargo-deny 0.19.0 && "$(CACHE)/deny/bin/car
 advisories: ## checks the dependencies against RustSec's advisories; needs the internet
 	@$(DENY) advisories
 
+.PHONY: upstream-changes
+upstream-changes: ## what a release of Kubernetes or etcd changes in the packages that we replace: make upstream-changes TO=1.37.3; takes FROM and DIFF=1
+	@tests/suites/driver.py maintenance/upstream_changes.py $(FROM:%=--from %) $(TO:%=--to %) $(if $(DIFF),--diff)
+
 # Clippy compiles the dependencies while the other tools are downloaded.
 .PHONY: lint-files lint-code
 lint: setup ## format, clippy, scripts, dependencies and generated files, on all code including tests

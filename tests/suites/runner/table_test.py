@@ -23,7 +23,7 @@ SUITES = TABLE.parent
 NO_LONG_CHECKS = {
     *("run", "help", "install", "package", "package-node", "envtest-assets", "release", "released"),
     *("editor", "screenshots", "vectors", "languages", "generate", "lint", "manual", "suite", "release-check"),
-    *("measurements", "command-reference"),
+    *("measurements", "command-reference", "upstream-changes"),
     # It needs the internet, so the workflow that publishes a release runs it.
     "advisories",
     # `test-long` and `benchmarks` include these.

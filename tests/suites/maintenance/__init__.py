@@ -1,0 +1,1 @@
+"""Tools that follow the releases of Kubernetes and etcd."""

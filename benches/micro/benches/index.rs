@@ -3,7 +3,7 @@
 //!
 //! The engine's tree publishes immutable snapshots while entries are changed in place. The other maps have no
 //! snapshots, and their figures do not include histories of keys or consistent counts.
-//! `KELSON_BENCH_KEYS=10000,1000000` sets the numbers of keys.
+//! `KELSON_BENCH_KEYS=10000,10000000` sets the numbers of keys. Ten million take minutes and gigabytes to load.
 
 use std::hint::black_box;
 use std::ops::Bound;
@@ -211,7 +211,7 @@ fn measure<M: Map>(criterion: &mut Criterion, keys: usize) {
 }
 
 fn index(criterion: &mut Criterion) {
-    let sizes = std::env::var("KELSON_BENCH_KEYS").unwrap_or_else(|_| "10000,1000000,10000000".into());
+    let sizes = std::env::var("KELSON_BENCH_KEYS").unwrap_or_else(|_| "10000,1000000".into());
     for keys in sizes.split(',').map(|keys| keys.parse().expect("a number of keys")) {
         measure::<Tree>(criterion, keys);
         measure::<Skip>(criterion, keys);

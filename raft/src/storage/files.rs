@@ -52,7 +52,7 @@ impl DataDir {
         let loss = match Mark::read(&self.log_end()).map_err(Error::storage)? {
             Some(mark) => log.loss(mark.end),
             None if !fs::exists(self.path().join(PEERS)) => None,
-            // Other members rely on this log, and only the mark tells an interrupted write from a damaged one.
+            // Other members rely on this log, and without the mark a damaged write looks like an interrupted one.
             None if log.is_torn() => Some(Loss::LastFrame),
             None => (!fs::exists(self.log_end())).then_some(Loss::Unknown),
         };

@@ -111,7 +111,7 @@ pub(super) fn expand_in(raw: &[u8], copy: ReadCopy, at: u64, record: Bytes) -> O
 mod tests {
     use kelson_engine::command::Put;
 
-    use super::{super::recovery::numbers_with, super::*, *};
+    use super::{super::spare::numbers_with, super::*, *};
     use crate::types::{LeaderId, LogEntry, LogId};
 
     const VALUE_BYTES: usize = 4000;

@@ -12,11 +12,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Shared, read_data, recovery::numbers_with, spare};
-use crate::storage::{
-    dir::if_present,
-    fs::{self, File, OpenOptions},
+use super::{
+    frame::read_data,
+    record::Index,
+    spare::{self, numbers_with},
 };
+use crate::storage::fs::{self, File, OpenOptions};
 
 const SUFFIX: &str = ".dict";
 
@@ -34,9 +35,9 @@ pub(super) struct DictionaryCopies {
 }
 
 impl DictionaryCopies {
-    /// Copies what the entries need after a purge, or after `added` new ones.
-    pub(super) fn update(&mut self, dir: &Path, shared: &Shared, added: usize) -> io::Result<()> {
-        let places = shared.index.places();
+    /// Copies what the entries need after a purge, or after `added` new ones. `oldest` has the first entry.
+    pub(super) fn update(&mut self, dir: &Path, index: &Index, oldest: &File, added: usize) -> io::Result<()> {
+        let places = index.places();
         let Some(first) = places.front() else { return Ok(()) };
         let before = std::mem::replace(&mut self.start, (first.file, first.at));
         if before.0 != first.file {
@@ -46,13 +47,12 @@ impl DictionaryCopies {
         let unseen = places.range(seen..).take_while(|place| place.file == first.file);
         let mut needed = unseen.flat_map(|place| place.values.dictionaries());
 
-        let Some(log) = shared.files.iter().find(|log| log.number == first.file) else { return Ok(()) };
         needed.try_for_each(|(at, length)| {
             if at >= first.at || !self.copied.insert(at) {
                 return Ok(());
             }
             let copies = OpenOptions::new().write(true).create(true).truncate(false).open(path(dir, first.file))?;
-            copies.write_all_at(&read_data(&log.file, at, length)?, at)
+            copies.write_all_at(&read_data(oldest, at, length)?, at)
         })
     }
 }
@@ -65,7 +65,8 @@ pub(super) fn read(dir: &Path, number: u64, at: u64, length: usize) -> Option<Ve
 }
 
 pub(super) fn remove(dir: &Path, number: u64) -> io::Result<()> {
-    if_present(fs::remove_file(path(dir, number)))
+    let path = path(dir, number);
+    if fs::exists(&path) { fs::remove_file(path) } else { Ok(()) }
 }
 
 /// Removes the copies whose file is gone.

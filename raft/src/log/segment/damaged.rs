@@ -17,8 +17,8 @@ use super::{
     end_mark::Mark,
     frame::{self, DATA, Found, Frame, HEAD, SECTOR},
     record::{self, Read},
-    recovery::{numbers, numbers_with},
-    spare::{self, SPARE, UNFINISHED},
+    recovery::numbers,
+    spare::{self, SPARE, UNFINISHED, numbers_with},
 };
 use crate::{
     codec,

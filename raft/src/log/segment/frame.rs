@@ -6,9 +6,12 @@
 //! endian, padded with zeros to the end of its last sector, with the tag in the last four bytes of each sector. Frame
 //! numbers increase by one.
 
+use std::{io, os::unix::fs::FileExt};
+
 use kelson_engine::backend::logged::{SECTOR_BYTES, SECTOR_DATA_BYTES};
 
 use super::direct::{self, ALIGNMENT, Buffer};
+use crate::storage::fs::File;
 
 pub(super) const SECTOR: usize = SECTOR_BYTES;
 /// Bytes of a sector before its tag.
@@ -123,6 +126,14 @@ pub(super) fn data(raw: &[u8], from: usize, length: usize) -> Option<Vec<u8>> {
         at += take;
     }
     Some(out)
+}
+
+/// Reads `length` bytes of data after `at` bytes of data.
+pub(super) fn read_data(file: &File, at: u64, length: usize) -> io::Result<Vec<u8>> {
+    let from = (at % DATA as u64) as usize;
+    let mut raw = vec![0; (from + length).div_ceil(DATA) * SECTOR];
+    file.read_exact_at(&mut raw, offset(at - from as u64))?;
+    Ok(data(&raw, from, length).unwrap_or_default())
 }
 
 /// Converts an offset without tags to an offset in the file.

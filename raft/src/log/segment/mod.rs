@@ -46,7 +46,7 @@ use compressed::EntryCompressor;
 use copies::DictionaryCopies;
 use direct::{DirectFile, DirectWrite};
 use end_mark::{EndMark, LogEnd, Summary};
-use frame::{DATA, Frame, SECTOR};
+use frame::{DATA, Frame, SECTOR, read_data};
 use read_back::ReadBack;
 use record::{Index, METAS, PUT_HEAD, RecordLocation};
 use spare::{Preallocation, SPARE};
@@ -308,7 +308,9 @@ impl SegmentDisk {
 
     /// The log is complete without the copies, so a failure does not end it.
     fn copy_dictionaries(&self, writer: &mut Writer, added: usize) {
-        if let Err(error) = writer.copies.update(&self.dir, &self.shared.read(), added) {
+        let shared = self.shared.read();
+        let Some(log) = shared.files.iter().find(|log| Some(log.number) == shared.index.oldest_file()) else { return };
+        if let Err(error) = writer.copies.update(&self.dir, &shared.index, &log.file, added) {
             tracing::warn!("log {}: a dictionary has no second copy: {error}", self.dir.display());
         }
     }
@@ -416,14 +418,6 @@ impl Shared {
         let count = self.files.iter().take_while(|file| file.number < oldest).count();
         self.files.drain(..count.min(self.files.len().saturating_sub(1))).collect()
     }
-}
-
-/// Reads `length` bytes of data after `at` bytes of data.
-fn read_data(file: &File, at: u64, length: usize) -> io::Result<Vec<u8>> {
-    let from = (at % DATA as u64) as usize;
-    let mut raw = vec![0; (from + length).div_ceil(DATA) * SECTOR];
-    file.read_exact_at(&mut raw, frame::offset(at - from as u64))?;
-    Ok(frame::data(&raw, from, length).unwrap_or_default())
 }
 
 fn next_size(room: u64) -> u64 {

@@ -21,7 +21,7 @@ use super::{
     end_mark::{EndMark, LogEnd, Summary},
     frame::{self, DATA, Found, HEAD, SECTOR},
     record::{self, Index, Read, RecordLocation},
-    spare,
+    spare::{self, numbers_with},
 };
 use crate::{
     codec,
@@ -83,14 +83,6 @@ pub(super) fn remove_set_aside(dir: &Path) -> io::Result<()> {
 
 pub(super) fn numbers(dir: &Path) -> io::Result<Vec<u64>> {
     numbers_with(dir, spare::LOG)
-}
-
-/// The numbers of the files with this suffix, in ascending order.
-pub(super) fn numbers_with(dir: &Path, suffix: &str) -> io::Result<Vec<u64>> {
-    let mut found: Vec<u64> =
-        fs::names(dir)?.iter().filter_map(|name| spare::number_of(name.to_str()?, suffix)).collect();
-    found.sort_unstable();
-    Ok(found)
 }
 
 /// Creates an empty log, and its directory if necessary.

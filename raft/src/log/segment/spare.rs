@@ -44,6 +44,13 @@ pub(super) fn number_of(name: &str, suffix: &str) -> Option<u64> {
     u64::from_str_radix(digits, 16).ok()
 }
 
+/// The numbers of the files with this suffix, in ascending order.
+pub(super) fn numbers_with(dir: &Path, suffix: &str) -> io::Result<Vec<u64>> {
+    let mut found: Vec<u64> = fs::names(dir)?.iter().filter_map(|name| number_of(name.to_str()?, suffix)).collect();
+    found.sort_unstable();
+    Ok(found)
+}
+
 /// Name of a purged file that waits for reuse.
 pub(super) const SPARE: &str = "spare";
 pub(super) const UNFINISHED: &str = "unfinished";

@@ -261,6 +261,8 @@ fn a_pod_that_never_finishes_terminating_is_given_up() {
     assert_eq!(world.settle(), "a1 a2");
     assert_eq!(world.status("b").conditions[1].reason, "Reclaiming");
     world.now += 600_000;
+    assert_eq!(world.settle(), "a1 a2", "a grace period of ten minutes may just have ended");
+    world.now += 70_000;
     assert_eq!(world.settle(), "a1 b1");
 }
 

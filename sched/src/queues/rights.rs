@@ -34,6 +34,9 @@ pub(super) struct Means {
     pub preempts: bool,
     /// Pods that have started while the queue of the job was waiting are evicted only for a guarantee.
     pub spares_gap_fillers: bool,
+    /// Only the finished plan is checked for gangs that straddle a quota. A gang may do so just because of an earlier
+    /// victim, which it then makes needless.
+    pub defers_straddling: bool,
     pub moves: Moves,
 }
 
@@ -147,9 +150,10 @@ impl Rights {
         }
 
         if !victim.is_starting && (victim.is_gang || victim.is_ended()) {
+            let may_straddle = !victim.is_gang || own_tier == Tier::Guaranteed || self.means.defers_straddling;
             match shortfall(jobs, victim, claimant) {
                 Some(Shortfall::WithinQuota) => return None,
-                Some(Shortfall::Straddling) if victim.is_gang && own_tier != Tier::Guaranteed => return None,
+                Some(Shortfall::Straddling) if !may_straddle => return None,
                 _ => {}
             }
         }

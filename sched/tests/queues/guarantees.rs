@@ -133,8 +133,20 @@ fn a_gang_that_borrows_in_part_takes_its_queue_below_the_quota_only_for_another_
         world.queue("b", None, quota, NO_LIMIT, 1);
         world.submit(gang("a", 2, NODE_GPUS));
         world.run(1);
-        world.submit(gang("b", 1, 4));
+        world.submit(gang("b", 2, 2));
         world.run(3 * GRACE);
         assert_eq!((world.running("a"), world.running("b")), running);
     }
+}
+
+#[test]
+fn a_gang_is_reclaimed_for_a_fair_share_if_a_cheaper_victim_stays_to_fill_the_quota() {
+    let mut world = World::new(4, 1, 0);
+    world.queue("a", None, 8, NO_LIMIT, 0);
+    world.queue("b", None, 16, NO_LIMIT, 1);
+    for job in [gang("a", 3, NODE_GPUS), gang("a", 1, NODE_GPUS), gang("b", 3, NODE_GPUS)] {
+        world.submit(job);
+        world.run(3 * GRACE);
+    }
+    assert_eq!((world.running("a"), world.running("b")), (8, 24));
 }

@@ -89,6 +89,12 @@ impl Pass<'_> {
             self.hints.insert(key, hint);
             return Some(plan);
         }
+        if unit.pods.len() > 1 && rules.reclaims && rights::is_entitled(self.jobs, unit) {
+            let means = Means { defers_straddling: true, ..evicting };
+            if let Some(plan) = self.search(unit, means, avoids_reserved, &mut NodeOrder::new()) {
+                return Some(plan);
+            }
+        }
         if !(rules.moves_for_reclaim && rules.reclaims && may_move && rights::is_entitled(self.jobs, unit)) {
             return None;
         }

@@ -169,12 +169,14 @@ impl Search<'_> {
             self.victims.iter().filter(is_reclaimed).map(|one| (one.pods.clone(), one.victim)).collect();
         reclaimed.sort_by_key(|(_, victim)| self.jobs.tree.branch(self.unit.queue, victim.queue).count());
         reclaimed.iter().for_each(|(pods, _)| self.set_charged(pods, true));
+        let was_deferred = std::mem::take(&mut self.rights.means.defers_straddling);
         let mut is_rightful = true;
         for (pods, victim) in &reclaimed {
             let ground = self.rights.ground(self.jobs, self.unit, victim);
             is_rightful &= ground.is_some_and(|ground| ground != Ground::Consolidation);
             self.set_charged(pods, false);
         }
+        self.rights.means.defers_straddling = was_deferred;
         is_rightful
     }
 }

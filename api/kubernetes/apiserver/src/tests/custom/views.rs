@@ -80,7 +80,8 @@ async fn check_views(cluster: &Cluster, variant: Variant) {
 
     let list = cluster.get_as(TABS, "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1").await.ok();
     let partial = |object: &Value| json!({"apiVersion": "meta.k8s.io/v1", "kind": "PartialObjectMetadata", "metadata": object["metadata"]});
-    assert_eq!(list["items"], json!(each(&partial)));
+    let expected = if objects.is_empty() { Value::Null } else { json!(each(&partial)) };
+    assert_eq!(list["items"], expected);
 
     let in_beta = |object: &Value| {
         let mut object = object.clone();

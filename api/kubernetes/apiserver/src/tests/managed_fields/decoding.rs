@@ -44,7 +44,7 @@ async fn a_limit_range_without_a_name_gets_one() {
     let path = "/api/v1/namespaces/default/limitranges";
     let created = cluster.post(path, json!({"spec": {"limits": []}})).await.ok();
     let name = created["metadata"]["name"].as_str().unwrap();
-    assert_eq!(cluster.get(&format!("{path}/{name}")).await.ok()["spec"], json!({}));
+    assert_eq!(cluster.get(&format!("{path}/{name}")).await.ok()["spec"], json!({"limits": null}));
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! What a request leaves for those who observe the server: its id, and the size of its response.
+//! What monitoring sees of a request: its id, and the size of its response.
 
 use super::*;
 

@@ -135,7 +135,7 @@ async fn the_image_policy_sees_ephemeral_containers() {
         let patch = json!({"spec": {"ephemeralContainers": [{"name": "d", "image": image}]}});
         cluster.merge(&format!("{PODS}/p/ephemeralcontainers"), patch).await
     };
-    debug("unsigned").await.fails_with(403, "denied");
+    debug("unsigned").await.fails_with(403, "images rejected by webhook backend");
     debug("busybox").await.ok();
 }
 

@@ -3,7 +3,8 @@
 //! the log (checkpoints), so that a restart or a change of leader does not extend them by their full time.
 //!
 //! No lease can be renewed while the leader has no quorum. Afterwards all leases get their full time again, as after a
-//! change of leader.
+//! change of leader. A leader notices the loss late, so it revokes a lease only once a quorum has followed it after the
+//! deadline.
 
 pub(crate) mod renewals;
 
@@ -52,6 +53,24 @@ struct Deadlines {
     term: u64,
     /// Last time at which a quorum is known to have followed this member.
     reached: Instant,
+    /// A reading of the lease clock in ms that no quorum has confirmed yet, and the time just after it was taken.
+    unconfirmed: Option<(u64, Instant)>,
+    /// The last reading in ms after which a quorum has followed this member.
+    confirmed_ms: u64,
+}
+
+impl Deadlines {
+    /// Takes a new reading of the lease clock, and returns the last confirmed one. The only voter confirms it at once.
+    fn confirm(&mut self, reading: (u64, Instant)) -> u64 {
+        for (now_ms, at) in self.unconfirmed.take().into_iter().chain([reading]) {
+            if at > self.reached {
+                self.unconfirmed = Some((now_ms, at));
+                break;
+            }
+            self.confirmed_ms = now_ms;
+        }
+        self.confirmed_ms
+    }
 }
 
 /// Settings for revocations and checkpoints.
@@ -76,7 +95,8 @@ impl Leases {
     /// Tracks leases that are granted from now on. [`Leases::start`] adds those in the state.
     pub(crate) fn new(config: &Config, state: Reader) -> Self {
         let checkpoint = u64::try_from(config.lease_checkpoint.as_millis()).unwrap_or(u64::MAX);
-        let deadlines = Deadlines { clock: LeaseClock::new(checkpoint), term: 0, reached: Instant::now() };
+        let clock = LeaseClock::new(checkpoint);
+        let deadlines = Deadlines { clock, term: 0, reached: Instant::now(), unconfirmed: None, confirmed_ms: 0 };
         Leases {
             deadlines: Mutex::new(deadlines),
             time: config.clock.clone(),
@@ -191,9 +211,14 @@ impl Leases {
 
     /// Leases that have expired in `term`, the longest overdue first.
     fn due(&self, most: usize, term: u64) -> Vec<i64> {
-        let now_ms = self.time.now_ms();
+        let reading = (self.time.now_ms(), Instant::now());
         // The process may have been paused, or without a quorum, for longer than any lease lives.
-        if self.prepare_term(term).is_err() { Vec::new() } else { self.deadlines.lock().clock.expired(now_ms, most) }
+        if self.prepare_term(term).is_err() {
+            return Vec::new();
+        }
+        let mut deadlines = self.deadlines.lock();
+        let confirmed_ms = deadlines.confirm(reading);
+        deadlines.clock.expired(confirmed_ms, most)
     }
 
     /// Proposes checkpoints with the remaining time of some leases.

@@ -70,6 +70,28 @@ async fn time_without_a_quorum_ends_no_lease() {
     cluster.end().await;
 }
 
+/// With two members, each entry that the leader appends is committed in the end.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_lease_ends_before_the_leader_notices_that_its_quorum_is_lost() {
+    const TWO: [u64; 2] = [1, 2];
+    static CLOCK: LazyLock<Arc<HandClock>> = LazyLock::new(Arc::default);
+    let cluster = Cluster::found(&TWO, |config| {
+        let clock: Arc<dyn Clock> = CLOCK.clone();
+        Config { clock, lease_check: Duration::from_millis(10), ..config }
+    })
+    .await;
+    let leader = cluster.node(cluster.leader(&TWO).await);
+    grant(&leader, 1, 10).await;
+    cluster.net.isolate(1, &TWO);
+    CLOCK.turn_to(20_000);
+    eventually("nobody leads", || leader.status().leader == 0).await;
+    cluster.net.heal();
+    cluster.leader(&TWO).await;
+    let left = async || leader.lease_remaining(1).await;
+    assert_eq!(insist("the leader answers", Error::NoLeader, left).await, Ok(Some(10)));
+    cluster.end().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_defragmentation_waits_for_no_log_that_others_need() {
     let cluster = Cluster::found(&THREE, |config| config).await;

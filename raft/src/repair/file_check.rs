@@ -13,7 +13,7 @@ use std::{
 };
 
 use kelson_engine::Reader;
-use openraft::async_runtime::WatchReceiver;
+use openraft::{ServerState, async_runtime::WatchReceiver};
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{
@@ -27,6 +27,8 @@ use crate::{
 /// Time for the entries of a damaged file to be committed, applied and flushed. The next check tries again.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(20);
+/// Requests for one purge, a pause apart, after which a member that does not lead gives it up.
+const PURGE_REQUESTS: u32 = 50;
 
 #[derive(Clone)]
 pub(crate) struct FileCheck {
@@ -89,14 +91,25 @@ impl FileCheck {
         self.begin_file().await?;
         let disk = self.log.disk();
         let last = disk.bounds()?.map(|(_, last)| last);
+        let (mut upto, mut requests) = (last.unwrap_or(0), 0);
         while let Some(last) = last
             && disk.bounds()?.is_some_and(|(first, _)| first <= last)
         {
             self.sole_commits.catch_up().await;
-            let flushed = self.raft.metrics().borrow_watched().snapshot.map(|id| id.index);
-            if flushed >= Some(last) {
-                self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
-            } else if self.state.applied().is_some_and(|applied| applied.index >= last) {
+            let (flushed, state) = {
+                let metrics = self.raft.metrics();
+                let now = metrics.borrow_watched();
+                (now.snapshot.map(|id| id.index), now.state)
+            };
+            if let Some(flushed) = flushed.filter(|flushed| *flushed >= upto) {
+                self.raft.trigger().purge_log(upto).await.map_err(io::Error::other)?;
+                requests += u32::from(state != ServerState::Leader);
+                // A leader postpones a purge while it sends the entries. If it then steps down, openraft resumes only
+                // when it is asked for a later entry, such as the first one of the next leader.
+                if requests == PURGE_REQUESTS {
+                    (upto, requests) = (flushed + 1, 0);
+                }
+            } else if self.state.applied().is_some_and(|applied| applied.index >= upto) {
                 self.flush.notify_one();
             }
             tokio::time::sleep(PAUSE).await;

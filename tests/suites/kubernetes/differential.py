@@ -4,6 +4,8 @@ The results of the real server are recorded once for each seed. Later runs only 
 A difference in a status code or an object must be listed in known/differential.txt, or for one version in
 known/differential-1.N.txt. Messages and warnings are counted.
 RESULTS/differences.txt gets a sequence for each signature that is not listed.
+
+With --scenarios or --hand-overs, it compares whole control planes instead, with known/differential-scenarios.txt.
 """
 
 import argparse
@@ -21,6 +23,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from kubernetes import differential_scenarios
+from kubernetes.differential_program import WORDING, Ask, commands_to, unlisted_examples, write_differences
 from lib.control_plane import TOKEN, api_server, is_isolated, link_programs, restart_isolated
 from lib.outcomes import FAILED, PASSED, KnownFailures, report_totals
 from lib.releases import NEWEST, UPSTREAM, Release, add_release_argument
@@ -34,7 +38,6 @@ BLOCK = 100
 COMPLETE = 10_000
 # Further runs of a sequence with a difference. The change of a second between two requests can cause one.
 REPEATS = 1
-WORDING = ("message ", "warning ")
 # These plugins act on objects of earlier sequences for as long as their caches lag, and webhooks would be called.
 DISABLED_PLUGINS = (
     "MutatingAdmissionWebhook,ValidatingAdmissionWebhook,MutatingAdmissionPolicy,ValidatingAdmissionPolicy,"
@@ -45,8 +48,6 @@ FLAGS = [f"--disable-admission-plugins={DISABLED_PLUGINS}", "--enable-priority-a
 # The files of the Go program that have no effect on a recording.
 COMPARING = {"compare.go", "main.go", "replay.go", "shrink.go", "signature.go", "testdata"}
 
-# Sends a command to the Go program, and returns its results.
-Ask = Callable[..., list[Any]]
 # The seeds of each file of recordings; None for all of a file.
 Selection = dict[Path, list[int] | None]
 
@@ -54,7 +55,7 @@ Selection = dict[Path, list[int] | None]
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kelson", type=Path)
-    parser.add_argument("real", type=Path, help="folder with the real kube-apiserver and etcd")
+    parser.add_argument("real", type=Path, help="folder with etcd and Kubernetes' programs")
     parser.add_argument("results", type=Path)
     add_release_argument(parser)
     parser.add_argument("--seeds", type=int, default=500, help="number of sequences")
@@ -67,8 +68,19 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--sample", action="store_true", help="run the committed sequences; needs no real server")
     parser.add_argument("--write-sample", action="store_true", help="replace the committed sequences after the run")
     parser.add_argument("--show", default="^(?!message|warning)", help="pattern of the signatures that get a sequence")
-    parser.add_argument("--replays", type=int, default=0, help="most replays on both servers to shrink a sequence")
+    parser.add_argument("--replays", type=int, default=0, help="most replays on both servers to shrink a difference")
+    differential_scenarios.add_arguments(parser)
     options = parser.parse_args()
+    if options.scenarios or options.hand_overs:
+        for name in ("release", "seeds", "jobs", "store", "again", "record_only", "sample", "write_sample"):
+            if getattr(options, name) != parser.get_default(name):
+                parser.error(f"--{'kubernetes' if name == 'release' else name.replace('_', '-')} is only for sequences")
+        if options.faults and (options.against_itself or not options.scenarios):
+            parser.error("--faults needs --scenarios, and Kelson")
+    else:
+        for name in ("faults", "against_itself", "batch", "runs", "keep_transcripts"):
+            if getattr(options, name) != parser.get_default(name):
+                parser.error(f"--{name.replace('_', '-')} needs --scenarios or --hand-overs")
     if options.release != NEWEST and (options.sample or options.write_sample):
         parser.error(f"the committed sequences are those of {NEWEST.minor}; leave out --kubernetes")
     return options
@@ -77,6 +89,7 @@ def parse_arguments() -> argparse.Namespace:
 def recordings_folder(results: Path, release: Release) -> Path:
     """The name has a digest of all that a recording depends on."""
     sources = [path for path in (UPSTREAM / "differential").iterdir() if path.name not in COMPARING]
+    sources = [path for path in sources if not path.name.startswith("scenario")]
     digest = hashlib.sha256(" ".join(FLAGS).encode())
     for path in sorted([*sources, *OBJECTS.iterdir()]):
         digest.update(path.read_bytes())
@@ -99,15 +112,7 @@ def program(options: argparse.Namespace, sides: list[str], job: int = 0) -> Iter
                 options.release.check(real / "kube-apiserver")
             flags = FLAGS if real else [*FLAGS, f"--emulated-version={options.release.minor}"]
             command.append(f"-{side}={stack.enter_context(api_server(programs, flags))}")
-        pipes: dict[str, Any] = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-        process = stack.enter_context(subprocess.Popen(command, **pipes))
-
-        def ask(action: str, file: Path, **arguments: Any) -> list[Any]:
-            assert process.stdin and process.stdout
-            print(json.dumps({"action": action, "file": str(file), **arguments}), file=process.stdin, flush=True)
-            return list(json.loads(process.stdout.readline() or sys.exit(f"no result for {file}")))
-
-        yield ask
+        yield stack.enter_context(commands_to(command))
 
 
 def in_jobs(options: argparse.Namespace, files: list[Path], work: Callable[[int, list[Path]], None]) -> None:
@@ -128,7 +133,7 @@ def record(options: argparse.Namespace) -> Selection:
     def work(job: int, files: list[Path]) -> None:
         with program(options, ["reference"], job) as ask:
             for file in files:
-                ask("record", file, seeds=list(blocks[file]))
+                ask("record", file=file, seeds=list(blocks[file]))
                 print(f"recorded {file}", flush=True)
 
     in_jobs(options, [file for file in blocks if not file.exists()], work)
@@ -154,10 +159,10 @@ def compare(options: argparse.Namespace, selection: Selection, known: KnownFailu
     def work(job: int, files: list[Path]) -> None:
         with program(options, ["kelson"], job) as ask:
             for file in files:
-                first = {result["seed"]: result for result in ask("compare", file, seeds=selection[file])}
+                first = {result["seed"]: result for result in ask("compare", file=file, seeds=selection[file])}
                 for _ in range(REPEATS):
                     again = [seed for seed, result in first.items() if any(map(is_shown, result["signatures"]))]
-                    for later in ask("compare", file, seeds=again, explain=True) if again else []:
+                    for later in ask("compare", file=file, seeds=again, explain=True) if again else []:
                         result = first[later["seed"]]
                         found = result["signatures"]
                         result["signatures"] = {name: one for name, one in later["signatures"].items() if name in found}
@@ -175,7 +180,7 @@ def shrink(options: argparse.Namespace, unlisted: dict[str, list[Any]]) -> None:
         for signature, (result, *others) in unlisted.items():
             print(f"shrinking seed {result['seed']}: {signature}", flush=True)
             file, seeds = Path(result["file"]), [result["seed"]]
-            if short := ask("shrink", file, seeds=seeds, signature=signature, replays=options.replays):
+            if short := ask("shrink", file=file, seeds=seeds, signature=signature, replays=options.replays):
                 result["signatures"][signature] = short[0]
             elif not others:
                 del result["signatures"][signature]
@@ -183,33 +188,12 @@ def shrink(options: argparse.Namespace, unlisted: dict[str, list[Any]]) -> None:
 
 
 def report(options: argparse.Namespace, results: list[Any], known: KnownFailures) -> None:
-    """Writes the differences that are not listed, the most frequent first."""
-    unlisted = defaultdict(list)
-    for result in results:
-        for signature in result["signatures"]:
-            if not known.entry(signature):
-                unlisted[signature].append(result)
-    for signature, examples in unlisted.items():
-        examples[:] = sorted(examples, key=lambda result: result["signatures"][signature]["length"])
+    unlisted = unlisted_examples(results, known)
     shown = {signature: examples for signature, examples in unlisted.items() if re.search(options.show, signature)}
     if shown and options.replays:
         shrink(options, shown)
-    with (options.results / "differences.txt").open("w") as file:
-        for signature in sorted(unlisted, key=lambda name: (name.startswith(WORDING), -len(unlisted[name]))):
-            examples = unlisted[signature]
-            kinds = ", ".join(sorted({result["kind"] for result in examples}))
-            print(f"{signature}\n  in {len(examples)} sequences ({kinds}); seed {examples[0]['seed']}", file=file)
-            example = examples[0]["signatures"].get(signature)
-            if example is None:
-                print("  did not occur again", file=file)
-            elif signature in shown:
-                for number, step in enumerate(example["steps"], 1):
-                    print(f"  {number}. {step}", file=file)
-                for label in ("before", "reference", "kelson"):
-                    print(f"  {label + ':':10} {example[label]}", file=file)
-            print(file=file)
+    write_differences(options, unlisted, "sequences")
     (options.results / "sequences.jsonl").write_text("".join(json.dumps(result) + "\n" for result in results))
-    print(f"the differences are in {options.results}/differences.txt")
 
 
 def judge(results: list[Any], known: KnownFailures, release: Release) -> bool:
@@ -264,11 +248,14 @@ def main() -> bool:
         # Only the real server needs a network of its own.
         if not options.sample:
             restart_isolated()
-    # The Go programs trade memory for CPU time. With one request at a time, further threads would only spin.
+    # The Go programs trade memory for CPU time.
     os.environ.setdefault("GOGC", "400")
-    os.environ.setdefault("GOMAXPROCS", "1")
     if options.fast_paths_off:
         os.environ["KELSON_FAST_PATHS_OFF"] = options.fast_paths_off
+    if options.scenarios or options.hand_overs:
+        return differential_scenarios.run(options)
+    # With one request at a time, further threads would only spin.
+    os.environ.setdefault("GOMAXPROCS", "1")
     known = options.release.known_failures("differential")
     selection: Selection = {SAMPLE: None}
     if not options.sample:

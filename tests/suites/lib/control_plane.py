@@ -142,13 +142,14 @@ class Connection:
         return answer
 
 
-def answers(url: str) -> bool:
+def answers(url: str, token: str = TOKEN) -> bool:
     # The server signs its own certificate.
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context))
+    headers = {"Authorization": f"Bearer {token}"} if token else {}
     try:
-        opener.open(urllib.request.Request(url, headers={"Authorization": f"Bearer {TOKEN}"}), timeout=5).close()
+        opener.open(urllib.request.Request(url, headers=headers), timeout=5).close()
     except OSError:
         return False
     return True
@@ -192,7 +193,9 @@ def api_server_processes(
         store_port, peer_port, port = free_ports(3)
         store = f"http://127.0.0.1:{store_port}"
         url, key = f"https://127.0.0.1:{port}", data / "accounts.key"
-        subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
+        # Tokens stay valid if a control plane starts on the data of another.
+        if not key.exists():
+            subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
         tokens = [f"{TOKEN},admin,1,system:masters\n", *(f"{user},{user},{user}\n" for user in users)]
         (data / "tokens").write_text("".join(tokens))
         etcd = [f"{programs}/etcd", f"--data-dir={data}/store", *store_flags]

@@ -182,9 +182,9 @@ func (c *catalog) findSchema(r *resource) schema {
 }
 
 // install creates the definitions of the custom kinds, and the objects that admission plugins look for.
-func install(s *server) {
+func install(s *server, fixtures string) {
 	c := &catalog{reference: s, documents: object{}}
-	for _, fixture := range parseDocuments(fixturesText) {
+	for _, fixture := range parseDocuments(fixtures) {
 		r := c.resource(textAt(fixture, "apiVersion"), textAt(fixture, "kind"))
 		answer := s.send(http.MethodPost, r.Collection, jsonType, encode(fixture))
 		if !answer.succeeded() && answer.code != http.StatusConflict {

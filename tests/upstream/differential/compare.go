@@ -75,9 +75,9 @@ func withKeyedManagers(document any) any {
 	return with(document, keyed, "metadata", "managedFields")
 }
 
-// unequalPlaces appends the deepest places at which two documents differ.
-func unequalPlaces(found []difference, place string, reference, kelson any) []difference {
-	if len(found) >= maxPlaces || reflect.DeepEqual(reference, kelson) {
+// unequalPlaces appends the deepest places at which two documents differ, until there are `limit`.
+func unequalPlaces(found []difference, limit int, place string, reference, kelson any) []difference {
+	if len(found) >= limit || reflect.DeepEqual(reference, kelson) {
 		return found
 	}
 	if left, right := objectAt(reference), objectAt(kelson); left != nil && right != nil {
@@ -89,8 +89,8 @@ func unequalPlaces(found []difference, place string, reference, kelson any) []di
 			below := strings.TrimPrefix(place+"."+name, ".")
 			switch {
 			case inLeft && inRight:
-				found = unequalPlaces(found, below, a, b)
-			case len(found) >= maxPlaces:
+				found = unequalPlaces(found, limit, below, a, b)
+			case len(found) >= limit:
 			case inLeft:
 				found = append(found, difference{"lacks " + below, below + " = " + encode(a), "absent"})
 			default:
@@ -101,7 +101,7 @@ func unequalPlaces(found []difference, place string, reference, kelson any) []di
 	}
 	if left, right := listAt(reference), listAt(kelson); len(left) > 0 && len(left) == len(right) {
 		for i := range left {
-			found = unequalPlaces(found, fmt.Sprintf("%s[%d]", place, i), left[i], right[i])
+			found = unequalPlaces(found, limit, fmt.Sprintf("%s[%d]", place, i), left[i], right[i])
 		}
 		return found
 	}
@@ -117,12 +117,12 @@ func compareDocuments(reference, kelson any) []difference {
 		return []difference{{fmt.Sprint("exists: ", kelson != nil), encode(reference), encode(kelson)}}
 	}
 	managers := path{"metadata", "managedFields"}
-	found := unequalPlaces(nil, "", without(reference, managers...), without(kelson, managers...))
+	found := unequalPlaces(nil, maxPlaces, "", without(reference, managers...), without(kelson, managers...))
 	if found != nil || reflect.DeepEqual(reference, kelson) {
 		return found
 	}
 	if found = unequalOwners(reference, kelson); found == nil {
-		found = unequalPlaces(nil, "", withKeyedManagers(reference), withKeyedManagers(kelson))
+		found = unequalPlaces(nil, maxPlaces, "", withKeyedManagers(reference), withKeyedManagers(kelson))
 	}
 	return found
 }

@@ -68,7 +68,7 @@ func check(err error) {
 }
 
 // writeRecordings writes compressed lines of JSON. The file gets its name only when it is complete.
-func writeRecordings(name string, recordings []recording) {
+func writeRecordings[T any](name string, recordings []T) {
 	var content bytes.Buffer
 	compressed := gzip.NewWriter(&content)
 	encoder := json.NewEncoder(compressed)
@@ -82,8 +82,8 @@ func writeRecordings(name string, recordings []recording) {
 }
 
 // readRecordings yields the recordings of a file whose seeds are wanted.
-func readRecordings(name string, wanted func(seed uint64) bool) iter.Seq[recording] {
-	return func(yield func(recording) bool) {
+func readRecordings[T any](name string, wanted func(seed uint64) bool) iter.Seq[T] {
+	return func(yield func(T) bool) {
 		content, err := os.ReadFile(name)
 		check(err)
 		text, err := gzip.NewReader(bytes.NewReader(content))
@@ -95,11 +95,12 @@ func readRecordings(name string, wanted func(seed uint64) bool) iter.Seq[recordi
 			}
 			check(err)
 			// The seed is the first member, so that other lines need no decoding.
-			var r recording
+			var start struct{ Seed uint64 }
 			head, _, _ := bytes.Cut(line, []byte(","))
-			if check(json.Unmarshal([]byte(string(head)+"}"), &r)); !wanted(r.Seed) {
+			if check(json.Unmarshal([]byte(string(head)+"}"), &start)); !wanted(start.Seed) {
 				continue
 			}
+			var r T
 			decoder := json.NewDecoder(bytes.NewReader(line))
 			decoder.UseNumber()
 			if check(decoder.Decode(&r)); !yield(r) {

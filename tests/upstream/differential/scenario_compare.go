@@ -1,0 +1,225 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Most differences that are reported for one object. Listed ones must not crowd out the others.
+const maxScenarioPlaces = 20
+
+// The parts of a path that vary between cases with one cause.
+var targetPattern = regexp.MustCompile(`^/(api|apis/[^/]+)/v\d/(namespaces/\$ns/)?|\d`)
+
+// trial names transcripts of one scenario. A difference counts if at least half of Actual have it with each of Expected,
+// in the same stage. So whatever Kubernetes has done in one of its runs is allowed.
+type trial struct {
+	Expected, Actual []string
+}
+
+func keysOfBoth[V any](left, right map[string]V) []string {
+	all := maps.Clone(left)
+	maps.Copy(all, right)
+	return names(all)
+}
+
+// compareObjects pairs equal objects first, and then each other one with the most similar.
+func compareObjects(key string, reference, kelson []any) (found []difference) {
+	if len(reference) != len(kelson) {
+		count := func(all []any) string { return fmt.Sprintf("%d of %s", len(all), key) }
+		verb := map[bool]string{true: "lacks", false: "adds"}[len(kelson) < len(reference)]
+		return []difference{{fmt.Sprintf("exists %s %s", verb, kindOf(key)), count(reference), count(kelson)}}
+	}
+	reference, kelson = sortedByText(reference), sortedByText(kelson)
+	for len(reference) > 0 {
+		var fewest []difference
+		left, right := -1, -1
+		for i, expected := range reference {
+			for j, actual := range kelson {
+				if places := unequalPlaces(nil, maxScenarioPlaces, "", expected, actual); left < 0 || len(places) < len(fewest) {
+					fewest, left, right = places, i, j
+				}
+			}
+		}
+		for _, place := range fewest {
+			signature := fmt.Sprintf("object %s of %s", generalize(place.signature), kindOf(key))
+			found = append(found, difference{signature, key + ": " + place.reference, key + ": " + place.kelson})
+		}
+		reference, kelson = slices.Delete(reference, left, left+1), slices.Delete(kelson, right, right+1)
+	}
+	return found
+}
+
+// compareResponse compares the status, and the wording of a refusal. It reports whether the status is the same.
+func compareResponse(what string, reference, kelson any) (found []difference, isAlike bool) {
+	texts := func(summary any, name string) (all []string) {
+		for _, text := range listAt(summary, name) {
+			all = append(all, fmt.Sprint(text))
+		}
+		return all
+	}
+	status := func(summary any) string {
+		return strings.TrimSpace(fmt.Sprint(at(summary, "code"), " ", textAt(summary, "reason")))
+	}
+	if status(reference) != status(kelson) {
+		signature := fmt.Sprintf("code %s for %s of %s", status(kelson), status(reference), what)
+		return []difference{{signature, encode(reference), encode(kelson)}}, false
+	}
+	for _, class := range []string{"message", "warning"} {
+		if detail := firstUnshared(texts(reference, class+"s"), texts(kelson, class+"s")); detail != "" {
+			found = append(found, difference{class + " " + detail, encode(at(reference, class+"s")), encode(at(kelson, class+"s"))})
+		}
+	}
+	return found, true
+}
+
+func compareRead(r read, reference, kelson any) []difference {
+	what := strings.TrimSpace(fmt.Sprintf("%s as %s %s", r.mode, cmp.Or(r.form, "JSON"), r.kind))
+	found, isAlike := compareResponse(what, reference, kelson)
+	if !isAlike {
+		return found
+	}
+	content := func(summary any) any { return without(without(summary, "messages"), "warnings") }
+	for _, place := range unequalPlaces(nil, maxScenarioPlaces, "", content(reference), content(kelson)) {
+		found = append(found, difference{"read " + generalize(place.signature) + " of " + what, place.reference, place.kelson})
+	}
+	return found
+}
+
+// compareStage leaves out Events and reads after a hand-over: a process that ends loses its Events and its watches.
+func compareStage(s stage, reference, kelson facts, isHandedOver bool) (found []difference) {
+	if reference.IsRestless || kelson.IsRestless {
+		if reference.IsRestless == kelson.IsRestless {
+			return nil
+		}
+		return []difference{{"settles differently", fmt.Sprint("loops: ", reference.IsRestless), fmt.Sprint("loops: ", kelson.IsRestless)}}
+	}
+	found = slices.Clone(kelson.handOver)
+	for index, r := range s.requests {
+		target, _, _ := strings.Cut(r.target, "?")
+		what := r.method + " " + targetPattern.ReplaceAllString(target, "")
+		differences, _ := compareResponse(what, reference.Responses[index], kelson.Responses[index])
+		found = append(found, differences...)
+	}
+	for _, key := range keysOfBoth(reference.objects, kelson.objects) {
+		found = append(found, compareObjects(key, reference.objects[key], kelson.objects[key])...)
+	}
+	for _, key := range keysOfBoth(reference.deleted, kelson.deleted) {
+		if expected, actual := reference.deleted[key], kelson.deleted[key]; expected != actual {
+			verb := map[bool]string{true: "keeps", false: "deletes"}[actual < expected]
+			found = append(found, difference{fmt.Sprintf("deletion %s %s", verb, kindOf(key)),
+				fmt.Sprintf("deleted %d of %s", expected, key), fmt.Sprintf("deleted %d of %s", actual, key)})
+		}
+	}
+	if isHandedOver {
+		return found
+	}
+	for _, key := range keysOfBoth(reference.events, kelson.events) {
+		if what, _, _ := strings.Cut(key, "/"); !kelson.events[key] {
+			found = append(found, difference{"event lacks " + what, key, "absent"})
+		} else if !reference.events[key] {
+			found = append(found, difference{"event adds " + what, "absent", key})
+		}
+	}
+	for index, r := range s.reads {
+		found = append(found, compareRead(r, reference.Reads[index], kelson.Reads[index])...)
+	}
+	return found
+}
+
+// judged is a transcript with its facts.
+type judged struct {
+	transcript
+	facts []facts
+}
+
+func load(files []string) (all []judged) {
+	for _, file := range files {
+		for t := range readRecordings[transcript](file, func(uint64) bool { return true }) {
+			all = append(all, judged{t, factsOf(t)})
+		}
+	}
+	return all
+}
+
+// unlike returns the differences of a run from all expected ones. A run that was given up has no later positions.
+func unlike(s stage, position int, expected []judged, kelson judged) (shared []difference) {
+	for index, reference := range expected {
+		if position >= len(reference.facts) || position >= len(kelson.facts) {
+			return nil
+		}
+		found := compareStage(s, reference.facts[position], kelson.facts[position], kelson.HandOverAt > 0)
+		if index == 0 {
+			shared = found
+		}
+		shared = slices.DeleteFunc(shared, func(d difference) bool {
+			return !slices.ContainsFunc(found, func(other difference) bool { return other.signature == d.signature })
+		})
+		if len(shared) == 0 {
+			return nil
+		}
+	}
+	return shared
+}
+
+// common returns the differences that at least half of the actual runs have.
+func common(s stage, position int, expected, actual []judged) (found []difference) {
+	runs := map[string]int{}
+	for _, kelson := range actual {
+		seen := map[string]bool{}
+		for _, d := range unlike(s, position, expected, kelson) {
+			if !seen[d.signature] {
+				seen[d.signature] = true
+				if runs[d.signature]++; runs[d.signature] == (len(actual)+1)/2 {
+					found = append(found, d)
+				}
+			}
+		}
+	}
+	return found
+}
+
+// scenarioCircumstances ends a signature, so that a difference can be listed for one case alone.
+func scenarioCircumstances(d difference, steps []string) string {
+	switch {
+	case strings.Contains(d.signature, "PodDisruptionBudget") && strings.Contains(strings.Join(steps, ""), `"app":null`):
+		return " (a pod has lost its label)"
+	case strings.HasSuffix(d.reference, `. not found"`):
+		return " (not found)"
+	}
+	return ""
+}
+
+// judge returns the first example of each signature, in the form that survey has for a sequence.
+func (t trial) judge() object {
+	expected, actual := load(t.Expected), load(t.Actual)
+	first := actual[0]
+	s, signatures := newScenario(first.Seed), object{}
+	var steps []string
+	var stages []int
+	for position, result := range first.Results {
+		step := s.stages[result.Stage].String()
+		if position > 0 && position == first.HandOverAt {
+			step = map[bool]string{true: step + "\n     the hand-over, at once", false: "the hand-over\n     " + step}[s.handsOverMidway]
+		}
+		if steps, stages = append(steps, step), append(stages, result.Stage); position < first.HandOverAt {
+			continue
+		}
+		hasDiverged := false
+		for _, d := range common(s.stages[result.Stage], position, expected, actual) {
+			if d.signature += scenarioCircumstances(d, steps); signatures[d.signature] == nil {
+				signatures[d.signature] = object{"length": len(steps), "steps": steps, "stages": stages, "reference": d.reference, "kelson": d.kelson}
+			}
+			hasDiverged = hasDiverged || strings.HasPrefix(d.signature, "exists ")
+		}
+		// All that follows would only repeat it.
+		if hasDiverged {
+			break
+		}
+	}
+	return object{"seed": first.Seed, "kind": s.theme, "signatures": signatures, "reached": first.Reached}
+}

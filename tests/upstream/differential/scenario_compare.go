@@ -15,8 +15,8 @@ const maxScenarioPlaces = 20
 // The parts of a path that vary between cases with one cause.
 var targetPattern = regexp.MustCompile(`^/(api|apis/[^/]+)/v\d/(namespaces/\$ns/)?|\d`)
 
-// trial names transcripts of one scenario. A difference counts if at least half of Actual have it with each of Expected,
-// in the same stage. So whatever Kubernetes has done in one of its runs is allowed.
+// trial names transcripts of one scenario. A difference counts if at least half of Actual have it with each of
+// Expected, in the same stage. So whatever Kubernetes has done in one of its runs is allowed.
 type trial struct {
 	Expected, Actual []string
 }

@@ -99,7 +99,7 @@ func tidy(kind string, o any) any {
 	return o
 }
 
-// withSortedEndpoints sorts the lists whose order comes from a map or from addresses. The object has been masked.
+// withSortedEndpoints sorts the lists whose order comes from a map or from addresses.
 func withSortedEndpoints(o any) any {
 	all := []path{{"endpoints"}}
 	for index := range listAt(o, "subsets") {
@@ -233,6 +233,7 @@ func tidyRead(summary any) any {
 func handOverChanges(before, changed objects) (found []difference) {
 	for _, key := range names(changed) {
 		kind, old, current := kindOf(key), before[key], changed[key]
+		compared := func(o object) any { return withSortedEndpoints(tidy(kind, o)) }
 		switch {
 		case kind == "Event":
 		case current == nil || old != nil && uidOf(old) != uidOf(current):
@@ -240,7 +241,7 @@ func handOverChanges(before, changed objects) (found []difference) {
 		case old == nil:
 			found = append(found, difference{"hand-over creates " + kind, "absent", key})
 		default:
-			for _, place := range unequalPlaces(nil, maxScenarioPlaces, "", tidy(kind, old), tidy(kind, current)) {
+			for _, place := range unequalPlaces(nil, maxScenarioPlaces, "", compared(old), compared(current)) {
 				found = append(found, difference{fmt.Sprintf("hand-over %s of %s", generalize(place.signature), kind),
 					key + " before: " + place.reference, key + " after: " + place.kelson})
 			}

@@ -59,7 +59,7 @@ var plantable = map[string]fault{
 	"a table has a wrong cell":          newFault("", `^GET .*as=Table`, inResponse, `("cells":\["[^"]*",)("[^"]*"|\d+)`, `${1}"wrong"`),
 }
 
-// change returns the text with the fault. Without a replacement, protobuf gets capitals, so that its lengths stay right.
+// change returns the text with the fault. Without a replacement, protobuf gets capitals, which keeps its lengths.
 func (f fault) change(text []byte, isProtobuf bool) []byte {
 	if isProtobuf && f.replacement == "" {
 		return f.pattern.ReplaceAllFunc(text, bytes.ToUpper)

@@ -5,6 +5,7 @@ import (
 	"log"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -142,8 +143,11 @@ func (n *nodes) work(api *client, namespace string, all objects) {
 			}
 		case kind == "Pod" && phase == "Pending" && n.isFirst("start", o):
 			isReady, number := at(o, "spec", "containers", 0, "image") != brokenImage, n.count("address")
+			// A Job then removes its highest index first. Otherwise the second in which each pod was created would decide.
+			index := textAt(annotations, "batch.kubernetes.io/job-completion-index")
+			ready := strings.Replace(readiness(isReady), ":00Z", ":"+("00" + index)[len(index):]+"Z", 1)
 			setStatus("phase: Running, startTime: %s, podIP: 10.244.%d.%d, %s, %s", longAgo, number/250%250, 1+number%250,
-				readiness(isReady), containerStatus(isReady, "running: {startedAt: "+longAgo+"}"))
+				ready, containerStatus(isReady, "running: {startedAt: "+longAgo+"}"))
 		case kind == "PersistentVolumeClaim" && annotations["volume.kubernetes.io/storage-provisioner"] == driverName:
 			if at(o, "spec", "volumeName") == nil && !isDeleting(o) && n.isFirst("provision", o) {
 				send(http.MethodPost, collectionPath("PersistentVolume", ""), jsonType, n.volumeFor(namespace, o))

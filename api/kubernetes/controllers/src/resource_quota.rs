@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use kelson_objects::{Map, Object, core, json_view};
 use kelson_wire::kube::amount::Amount;
+use kelson_wire::kube::extended_quota::{self, ExtendedResources};
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::quota::{self, Counted, ResourceList};
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
 use kelson_wire::kube::{Gvr, ListParams, ObjectKey, ObjectMeta};
 use kelson_wire::{clock, keyed};
+use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -54,9 +56,11 @@ fn amounts(quantities: &Map<String>) -> ResourceList {
     quota::resource_list(Some(quantities.json()))
 }
 
-/// Whether a name in `spec.hard` limits the objects of a resource.
+/// Whether a name in `spec.hard` limits the objects of a resource. Any extended resource can be that of a DeviceClass.
 fn limits(name: &str, gvr: &Gvr) -> bool {
-    Counted::of(gvr.group, gvr.resource).is_limited_by(gvr.group, gvr.resource, name)
+    let counted = Counted::of(gvr.group, gvr.resource);
+    counted.is_limited_by(gvr.group, gvr.resource, name)
+        || counted == Counted::DeviceClaims && quota::is_extended_request(name)
 }
 
 /// Returns the usage before any object is counted. A name that limits no served resource gets no usage, so admission
@@ -91,6 +95,19 @@ fn add_usage(used: &mut ResourceList, quota: &Value, gvr: &Gvr, objects: &[Value
     let plural = gvr.resource;
     for object in objects.iter().filter(|object| quota::is_in_scope(group, plural, object, quota)) {
         let mut own = quota::usage(group, plural, object);
+        own.retain(|name, _| used.contains_key(name));
+        quota::add(used, &own);
+    }
+}
+
+/// Adds what claims use of the extended resources of DeviceClasses, as far as that is not counted for their pods.
+fn add_extended_usage(used: &mut ResourceList, classes: &[Value], claims: &[Value], pods: &[Value]) {
+    let resources = ExtendedResources::new(classes);
+    let pods: FxHashMap<&str, &Value> = pods.iter().map(|pod| (core::Pod::of(pod).metadata().name(), pod)).collect();
+    for claim in claims {
+        let pod = extended_quota::owning_pod(claim).and_then(|owner| pods.get(owner.name()));
+        let charged = pod.map(|pod| extended_quota::charged_to_pod(claim, pod, claims)).unwrap_or_default();
+        let mut own = resources.usage(claim, &charged);
         own.retain(|name, _| used.contains_key(name));
         quota::add(used, &own);
     }
@@ -207,15 +224,34 @@ impl Controller for ResourceQuotas {
         let is_limited = |gvr: &&Gvr| hard.keys().any(|name| limits(name, gvr));
         let counted: Vec<&Gvr> = listable.map(|resource| resource.gvr).filter(is_limited).collect();
         let mut used = initial_usage(&quota, &served, &counted);
-        let mut failure = None;
+        let mut failures = Vec::new();
+        let mut pods = Vec::new();
+        let mut claims = Vec::new();
         for gvr in counted {
             match client.list::<Value>(gvr, namespace, &ListParams::default()).await {
-                Ok(list) => add_usage(&mut used, quota.json(), gvr, &list.items),
-                Err(error) => {
-                    keep_usage(&mut used, &quota, gvr);
-                    failure = Some(error);
+                Ok(list) => {
+                    add_usage(&mut used, quota.json(), gvr, &list.items);
+                    match Counted::of(gvr.group, gvr.resource) {
+                        Counted::Pods => pods = list.items,
+                        Counted::DeviceClaims => claims = list.items,
+                        _ => {}
+                    }
                 }
+                Err(error) => failures.push((*gvr, error)),
             }
+        }
+        let Gvr { group, resource, .. } = Gvr::RESOURCE_CLAIMS;
+        claims.retain(|claim| quota::is_in_scope(group, resource, claim, quota.json()));
+        let has_extended = hard.keys().any(|name| quota::is_extended_request(name));
+        if self.context.features.extended_resources && has_extended && !claims.is_empty() {
+            match client.list::<Value>(&Gvr::DEVICE_CLASSES, "", &ListParams::default()).await {
+                Ok(classes) => add_extended_usage(&mut used, &classes.items, &claims, &pods),
+                Err(error) => failures.push((Gvr::RESOURCE_CLAIMS, error)),
+            }
+        }
+        // Pods and claims add to the same names, so this comes after all sums.
+        for (gvr, _) in &failures {
+            keep_usage(&mut used, &quota, gvr);
         }
         if let Some(status) = status_patch(quota.json(), &used) {
             // A charge in the meantime changes the version, and the quota is counted again.
@@ -227,7 +263,7 @@ impl Controller for ResourceQuotas {
         }
         // Zero turns the counts without a change off.
         let resync = Some(self.context.config.resource_quota_sync_period).filter(|period| !period.is_zero());
-        failure.map_or(Ok(resync.map(periodic::delay)), |error| Err(error.into()))
+        failures.pop().map_or(Ok(resync.map(periodic::delay)), |(_, error)| Err(error.into()))
     }
 }
 

@@ -8,6 +8,7 @@ use kelson_wire::kube::quota::{self, resource_list};
 use serde_json::{Value, json};
 
 use super::Attributes;
+use super::usage::Meter;
 use crate::status::{ApiResult, StatusError};
 
 /// Checks that quotas of the namespace cover what an object adds.
@@ -19,8 +20,9 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let resource = attributes.resource();
     let group = resource.group.as_str();
     let plural = resource.plural.as_str();
-    let usage = quota::usage(group, plural, object);
-    let before = attributes.old.map(|old| quota::usage(group, plural, old)).unwrap_or_default();
+    let meter = Meter::new(attributes);
+    let usage = meter.usage(object);
+    let before = attributes.old.map(|old| meter.usage(old)).unwrap_or_default();
     if usage.iter().all(|(name, amount)| *amount <= before.get(name).copied().unwrap_or(Amount::count(0))) {
         return Ok(());
     }

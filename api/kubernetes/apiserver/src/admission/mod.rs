@@ -40,6 +40,7 @@ mod table;
 mod token_audiences;
 mod toleration_restriction;
 mod tolerations;
+mod usage;
 
 pub use attributes::{Attributes, Operation};
 pub use certificates::set_requester;

@@ -9,6 +9,7 @@ use kelson_wire::kube::quota::{self, Counted, ResourceList, resource_list};
 use kelson_wire::store::Written;
 use serde_json::Value;
 
+use super::usage::Meter;
 use super::{Attributes, Operation, limited_resources};
 use crate::cluster::CurrentObject;
 use crate::registry::Subresource;
@@ -123,8 +124,8 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
     let hard = resource_list(quota.pointer("/status/hard"));
     let mut used = resource_list(quota.pointer("/status/used"));
     let counted = Counted::of(group, plural);
-    let limited = hard.keys().filter(|name| counted.is_limited_by(group, plural, name)).cloned();
-    let limited: Vec<String> = limited.collect();
+    let meter = Meter::new(attributes);
+    let limited: Vec<String> = hard.keys().filter(|name| meter.is_limited_by(name)).cloned().collect();
     if limited.is_empty() || !quota::is_in_scope(group, plural, object, quota) {
         return Ok(None);
     }
@@ -138,7 +139,7 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
         let why = format!("status unknown for quota: {name}, resources: {}", limited.join(","));
         return Err(attributes.forbidden(object, why));
     }
-    let mut delta = quota::usage(group, plural, object);
+    let mut delta = meter.usage(object);
     let negative = delta.iter().filter(|(_, amount)| amount.is_negative()).map(|(name, _)| name.clone());
     let negative: Vec<String> = negative.collect();
     if !negative.is_empty() {
@@ -146,7 +147,7 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
         return Err(attributes.forbidden(object, why));
     }
     if let Some(old) = attributes.old.filter(|old| quota::is_in_scope(group, plural, old, quota)) {
-        let before = quota::usage(group, plural, old);
+        let before = meter.usage(old);
         for (name, amount) in &mut delta {
             let less = before.get(name).map_or(*amount, |before| *amount - *before);
             *amount = if less.is_negative() { Amount::count(0) } else { less };

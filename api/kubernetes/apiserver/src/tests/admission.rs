@@ -104,6 +104,43 @@ async fn a_quota_holds_against_concurrent_requests() {
 }
 
 #[tokio::test]
+async fn a_claim_is_charged_to_the_quota_of_an_extended_resource() {
+    const GPUS: &str = "requests.example.com/gpu";
+    let cluster = Cluster::new().await;
+    let classes = "/apis/resource.k8s.io/v1/deviceclasses";
+    let claims = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
+    let quotas = "/api/v1/namespaces/default/resourcequotas";
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "example.com/gpu"}});
+    cluster.post(classes, class).await.ok();
+    let quota = cluster.post(quotas, json!({"metadata": {"name": "gpus"}, "spec": {"hard": {GPUS: "3"}}})).await.ok();
+    let status = json!({"status": crate::admission::initial_status(&quota)});
+    cluster.merge(&format!("{quotas}/gpus/status"), status).await.ok();
+    let mut user = pod("p");
+    user["spec"]["containers"][0]["resources"] = json!({"limits": {"example.com/gpu": "2"}});
+    let uid = cluster.post(PODS, user).await.ok()["metadata"]["uid"].take();
+
+    let create = async |metadata: Value, count: i64| {
+        // A list is as new as the last write; admission reads the same cache.
+        for path in [classes, claims, PODS] {
+            cluster.get(path).await.ok();
+        }
+        let request = json!({"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}});
+        cluster.post(claims, json!({"metadata": metadata, "spec": {"devices": {"requests": [request]}}})).await
+    };
+    let of_pod = |name: &str| {
+        let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid, "controller": true});
+        let annotations = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+        json!({"name": name, "annotations": annotations, "ownerReferences": [owner]})
+    };
+    let exceeded = format!("exceeded quota: gpus, requested: {GPUS}=2, used: {GPUS}=2, limited: {GPUS}=3");
+    create(of_pod("first"), 2).await.ok();
+    create(of_pod("second"), 2).await.fails_with(403, &exceeded);
+    create(json!({"name": "direct"}), 2).await.fails_with(403, &exceeded);
+    create(json!({"name": "direct"}), 1).await.ok();
+    assert_eq!(cluster.get(&format!("{quotas}/gpus")).await.ok()["status"]["used"][GPUS], "3");
+}
+
+#[tokio::test]
 async fn pod_security_refuses_and_warns() {
     let cluster = Cluster::new().await;
     let labels =

@@ -25,3 +25,30 @@ async fn usage_follows_creations_and_deletions() {
     cluster.until(&Gvr::RESOURCE_QUOTAS, "limits", uses("count/secrets", "0")).await;
     cluster.until(&Gvr::RESOURCE_QUOTAS, "limits", uses("pods", "0")).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
+    const GPUS: &str = "requests.example.com/gpu";
+    let cluster = Cluster::start(0).await;
+    let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": "example.com/gpu"}});
+    cluster.create(&Gvr::DEVICE_CLASSES, class).await;
+    let mut pod = json!({"metadata": {"name": "p"}, "spec": template("v1")["spec"]});
+    pod["spec"]["containers"][0]["resources"] = json!({"limits": {"example.com/gpu": "2"}});
+    let pod = cluster.create(&Gvr::PODS, pod).await;
+
+    let claim = |metadata: Value, count: i64| {
+        let request = json!({"name": "r", "exactly": {"deviceClassName": "gpu", "count": count}});
+        json!({"metadata": metadata, "spec": {"devices": {"requests": [request]}}})
+    };
+    let owner =
+        json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": pod["metadata"]["uid"], "controller": true});
+    let annotations = json!({"resource.kubernetes.io/extended-resource-claim": "true"});
+    let of_pod = json!({"name": "of-pod", "annotations": annotations, "ownerReferences": [owner]});
+    cluster.create(&Gvr::RESOURCE_CLAIMS, claim(of_pod, 2)).await;
+    cluster.create(&Gvr::RESOURCE_CLAIMS, claim(json!({"name": "direct"}), 3)).await;
+
+    cluster.create(&Gvr::RESOURCE_QUOTAS, json!({"metadata": {"name": "gpus"}, "spec": {"hard": {GPUS: "9"}}})).await;
+    cluster.until(&Gvr::RESOURCE_QUOTAS, "gpus", |quota| quota["status"]["used"][GPUS] == "5").await;
+    cluster.delete(&Gvr::RESOURCE_CLAIMS, "direct", json!({})).await;
+    cluster.until(&Gvr::RESOURCE_QUOTAS, "gpus", |quota| quota["status"]["used"][GPUS] == "2").await;
+}

@@ -10,6 +10,7 @@ mod client;
 pub mod client_metrics;
 mod credential_plugin;
 pub mod election;
+pub mod extended_quota;
 mod failure_cause;
 mod https;
 pub mod informer;

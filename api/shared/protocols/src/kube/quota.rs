@@ -21,8 +21,8 @@ pub type ResourceList = BTreeMap<String, Amount>;
 
 /// Devices that a request for all devices of a class counts as: the most that one claim can be given.
 const ALL_DEVICES: i64 = 32;
-const CLAIMS_PER_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
-const IMPLICIT_EXTENDED: &str = "requests.deviceclass.resource.kubernetes.io/";
+pub(super) const CLAIMS_PER_CLASS: &str = ".deviceclass.resource.k8s.io/devices";
+pub(super) const IMPLICIT_EXTENDED: &str = "requests.deviceclass.resource.kubernetes.io/";
 const STORAGE_CLASS: &str = ".storageclass.storage.k8s.io/";
 /// Resources of which a quota demands that each container requests them.
 const REQUIRED: [&str; 6] = ["cpu", "limits.cpu", "limits.memory", "memory", "requests.cpu", "requests.memory"];
@@ -91,7 +91,8 @@ fn is_native(name: &str) -> bool {
     !name.contains('/') || name.contains("kubernetes.io/")
 }
 
-fn is_extended_request(name: &str) -> bool {
+/// Whether a name in `spec.hard` limits an extended resource, such as `requests.example.com/gpu`.
+pub fn is_extended_request(name: &str) -> bool {
     name.starts_with("requests.") && (!is_native(name) || name.starts_with(IMPLICIT_EXTENDED))
 }
 

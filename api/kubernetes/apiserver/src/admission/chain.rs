@@ -89,6 +89,11 @@ impl Step {
         }
     }
 
+    /// Is left out of the chain unless a condition holds.
+    pub fn only_if(self, holds: bool) -> Step {
+        Step { is_enabled: self.is_enabled && holds, ..self }
+    }
+
     /// Handles only these operations on these resources, and no subresource.
     pub fn on(self, operations: &'static [Operation], resources: Resources) -> Step {
         Step { operations, resources, subresources: &[None], ..self }

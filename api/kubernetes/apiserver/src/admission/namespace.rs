@@ -46,8 +46,7 @@ pub fn not_found(attributes: &Attributes<'_>) -> StatusError {
     StatusError::not_found(&attributes.request.cluster.core.namespaces.resource, &attributes.namespace)
 }
 
-/// Whether NamespaceLifecycle accepts a new object. Objects that have outlived their namespace can still be updated, so
-/// that their finalizers can be removed.
+/// Whether NamespaceLifecycle accepts a new object.
 pub fn takes_content(attributes: &Attributes<'_>) -> bool {
     let is_active = |text: &[u8]| !text.is_empty() && !is_terminating(text);
     !is_content(attributes) || is_active(attributes.namespace_text())

@@ -36,8 +36,10 @@ pub enum Plugin {
     DefaultIngressClass,
     DenyServiceExternalIPs,
     PodTopologyLabels,
+    /// Has no step: it checks only the PodGroups of the alpha API of 1.36, which is never served.
     PodGroupWorkloadExists,
     NodeDeclaredFeatureValidator,
+    /// Has no step: it refuses only changes of Jobs that have such a PodGroup.
     JobValidation,
     PodResizeValidator,
     MutatingAdmissionPolicy,

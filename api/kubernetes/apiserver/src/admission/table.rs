@@ -51,10 +51,10 @@ const SIZE: &[Option<Subresource>] = &[None, Some(Resize)];
 pub fn table(cluster: &ClusterState) -> Table {
     let deny =
         Check(|attributes, object| Err(attributes.forbidden(object, "admission control is denying all modifications")));
-    [mutating(), vec![Step::of(Plugin::AlwaysDeny, deny)], validating(cluster)]
+    [mutating(cluster), vec![Step::of(Plugin::AlwaysDeny, deny)], validating(cluster)]
 }
 
-fn mutating() -> Vec<Step> {
+fn mutating(cluster: &ClusterState) -> Vec<Step> {
     let provision = CheckAsync(|attributes, object| Box::pin(namespace::provision(attributes, object)));
     let add_account = ChangeAsync(|attributes, pod| Box::pin(service_account::admit(attributes, pod)));
     let add_runtime = ChangeAsync(|attributes, pod| Box::pin(runtime_class::admit(attributes, pod)));
@@ -69,6 +69,13 @@ fn mutating() -> Vec<Step> {
             .under(ANY)
             .reads(&[Namespaces])
             .idle_if(namespace::takes_content),
+        // From 1.37, objects that have outlived their namespace can be updated.
+        Step::of(Plugin::NamespaceLifecycle, Check(|attributes, _| Err(namespace::not_found(attributes))))
+            .only_if(cluster.config.features.emulated_minor() < 37)
+            .on(UPDATE, ALL)
+            .under(ANY)
+            .reads(&[Namespaces])
+            .idle_if(|attributes| !namespace::is_missing(attributes)),
         Step::of(Plugin::NamespaceLifecycle, Check(namespace::check_deletion)).on(DELETE, NAMESPACES),
         Step::of(Plugin::LimitRanger, Change(limits::set_defaults)).on(WRITE, PODS).under(SIZE).reads(&[LimitRanges]),
         Step::of(Plugin::ServiceAccount, add_account).on(CREATE, PODS).reads(&[ServiceAccounts]),

@@ -26,43 +26,37 @@ fn annotated(attributes: &Attributes<'_>, name: &str, configured: &[Map<String, 
     Ok(tolerations::of(&pod).to_vec())
 }
 
-/// Gives a new pod the default tolerations, and that of memory pressure if it requests CPU or memory. An update that
-/// leaves the latter out keeps it.
+/// Gives a new pod the default tolerations, and each pod that requests CPU or memory the one of memory pressure.
 ///
 /// # Errors
 /// Those of [`check`].
 pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
-    let pressure = json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"});
-    let own = tolerations::of(pod);
-    let changed = match attributes.old {
-        Some(old) => (tolerations::of(old).contains(&pressure) && !own.contains(&pressure))
-            .then(|| own.iter().cloned().chain([pressure]).collect()),
-        None => {
-            let mut added =
-                annotated(attributes, DEFAULTS, &attributes.request.admission.settings.tolerations.default)?;
-            added.extend((!quota::is_best_effort(pod)).then_some(pressure));
-            (!added.is_empty()).then(|| tolerations::merge(own, &added))
-        }
+    let mut added = match attributes.old {
+        Some(_) => Vec::new(),
+        None => annotated(attributes, DEFAULTS, &attributes.request.admission.settings.tolerations.default)?,
     };
-    if let (Some(changed), Some(spec)) = (changed, pod.get_mut("spec").and_then(Value::as_object_mut)) {
-        spec.insert("tolerations".into(), Value::Array(changed));
+    if !quota::is_best_effort(pod) {
+        added.push(json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}));
+    }
+    let merged = (!added.is_empty()).then(|| tolerations::merge(tolerations::of(pod), &added));
+    if let (Some(merged), Some(spec)) = (merged, pod.get_mut("spec").and_then(Value::as_object_mut)) {
+        spec.insert("tolerations".into(), Value::Array(merged));
     }
     check(attributes, pod)
 }
 
-/// Checks the tolerations that a pod gains. Those that it has cannot be removed, so that they never block an update.
+/// Checks all tolerations of a pod, also in an update that leaves them as they are.
 ///
 /// # Errors
 /// 500, as in kube-apiserver, for one that the namespace does not allow, and for a malformed annotation.
 pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
-    let before = Tolerated::by(attributes.old.map(tolerations::of).unwrap_or_default());
-    let gained: Vec<&Value> = tolerations::of(pod).iter().filter(|toleration| !before.includes(toleration)).collect();
-    if gained.is_empty() {
+    let own = tolerations::of(pod);
+    if own.is_empty() {
         return Ok(());
     }
     let list = annotated(attributes, ALLOWED, &attributes.request.admission.settings.tolerations.whitelist)?;
     let allowed = Tolerated::by(&list);
-    if list.is_empty() || gained.into_iter().all(|toleration| allowed.includes(toleration)) {
+    if list.is_empty() || own.iter().all(|toleration| allowed.includes(toleration)) {
         return Ok(());
     }
     let scope = if attributes.namespace_annotation(ALLOWED).is_some() { "namespace" } else { "cluster" };

@@ -193,3 +193,11 @@ async fn a_pod_group_gets_its_priority_and_a_finalizer() {
         priority computed (1000) based on the priority class set in the spec";
     cluster.post(GROUPS, group).await.fails(403, message);
 }
+
+/// `PodGroupWorkloadExists` and `JobValidation` would have to check them.
+#[tokio::test]
+async fn no_pod_groups_are_served_before_1_37() {
+    let cluster = with_beta(36, &[Feature::GenericWorkload]).await;
+    let group = cluster.get("/apis/scheduling.k8s.io").await.ok();
+    assert_eq!(group["versions"], json!([{"groupVersion": "scheduling.k8s.io/v1", "version": "v1"}]));
+}

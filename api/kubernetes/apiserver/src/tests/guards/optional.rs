@@ -76,8 +76,11 @@ async fn a_namespace_gives_and_limits_tolerations() {
     cluster.post(PODS, pod_with("b", json!({"tolerations": [{"operator": "Exists"}]}))).await.fails(500, message);
     tolerations.push(exists("other"));
     cluster.merge(&format!("{PODS}/a"), json!({"spec": {"tolerations": tolerations}})).await.fails(500, message);
-    // A pod that is older than the list keeps what it has.
-    cluster.merge(&format!("{PODS}/earlier"), json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
+    // A pod that is older than the list can report its status, and nothing else.
+    let labels = json!({"metadata": {"labels": {"a": "b"}}});
+    cluster.merge(&format!("{PODS}/a"), labels.clone()).await.ok();
+    cluster.merge(&format!("{PODS}/earlier"), labels).await.fails(500, message);
+    cluster.merge(&format!("{PODS}/earlier/status"), json!({"status": {"message": "waiting"}})).await.ok();
 }
 
 #[tokio::test]
@@ -131,6 +134,23 @@ async fn an_existing_namespace_is_needed_for_changes_and_deletions() {
     let plain = cluster.restart().await;
     plain.merge(left, json!({"data": {"a": "2"}})).await.ok();
     plain.delete(left, json!({})).await.ok();
+}
+
+#[tokio::test]
+async fn before_1_37_the_default_plugins_refuse_an_update_without_a_namespace() {
+    let cluster = Cluster::of_version(36, false).await;
+    let team = "/api/v1/namespaces/team";
+    let left = "/api/v1/namespaces/team/pods/a";
+    cluster.post("/api/v1/namespaces", json!({"metadata": {"name": "team"}})).await.ok();
+    cluster.post(&format!("{team}/pods"), pod("a")).await.ok();
+    cluster.delete(team, json!({})).await.ok();
+    cluster.merge(left, json!({"metadata": {"labels": {"a": "1"}}})).await.ok();
+
+    cluster.put(&format!("{team}/finalize"), json!({"metadata": {"name": "team"}})).await.ok();
+    let missing = "namespaces \"team\" not found";
+    cluster.merge(left, json!({"metadata": {"labels": {"a": "2"}}})).await.fails(404, missing);
+    cluster.merge(&format!("{left}/status"), json!({"status": {"message": "waiting"}})).await.fails(404, missing);
+    cluster.delete(left, json!({})).await.ok();
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ impl DeleteOptions {
     /// Reads the body, or the query if there is none. Also returns whether it is a dry run.
     ///
     /// # Errors
-    /// 400 for a malformed body, 422 for options that contradict each other.
+    /// 400 if the body is malformed or lacks the `dryRun` of the query, 422 for options that contradict each other.
     pub(super) fn read(
         query: &Query,
         headers: &HeaderMap,
@@ -62,8 +62,14 @@ impl DeleteOptions {
         } else {
             DeleteOptions::parse(headers, body)?
         };
-        // kube-apiserver ignores all of the query next to a body. A dry run must not delete anything.
         if query.has("dryRun") && options.dry_run.as_ref().is_none_or(Vec::is_empty) {
+            // kube-apiserver ignores all of the query next to a body, and deletes. A dry run here would hide that.
+            if !body.is_empty() {
+                return Err(StatusError::bad_request(
+                    "put dryRun into the DeleteOptions of the body: Kubernetes ignores the query of a deletion that \
+                     has a body, and would delete the object",
+                ));
+            }
             options.dry_run = Some(query.all("dryRun").map(String::from).collect());
         }
         options.check()?;

@@ -172,7 +172,9 @@ async fn dry_run_stores_nothing() {
     cluster.post(MAPS, config_map("a")).await.ok();
     let path = format!("{MAPS}/a?dryRun=All");
     assert_eq!(cluster.merge(&path, json!({"data": {"a": "2"}})).await.ok()["data"]["a"], "2");
-    cluster.delete(&path, json!({})).await.ok();
+    cluster.send(Method::DELETE, &path, "", "").await.ok();
+    cluster.delete(&path, json!({"dryRun": ["All"]})).await.ok();
+    cluster.delete(&path, json!({})).await.fails_with(400, "put dryRun into the DeleteOptions of the body");
     assert_eq!(cluster.get(&format!("{MAPS}/a")).await.ok()["data"]["a"], "1");
     assert_eq!(cluster.post(&format!("{MAPS}?dryRun=Some"), config_map("b")).await.code, 422);
     let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}]}});

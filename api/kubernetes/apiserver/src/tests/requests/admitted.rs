@@ -32,7 +32,8 @@ async fn a_deletion_is_admitted_with_the_grace_period_that_applies() {
         ("pods/bound", None, Some(7)),
         ("pods/bound", Some(3), Some(3)),
     ] {
-        cluster.delete(&format!("{NAMESPACE}/{path}"), json!({"gracePeriodSeconds": sent})).await.ok();
+        let options = json!({"gracePeriodSeconds": sent, "dryRun": path.contains("dryRun").then_some(["All"])});
+        cluster.delete(&format!("{NAMESPACE}/{path}"), options).await.ok();
         for hook in [&mutating, &validating] {
             assert_eq!(hook.take_last()["options"]["gracePeriodSeconds"].as_i64(), seen, "{path} {sent:?}");
         }

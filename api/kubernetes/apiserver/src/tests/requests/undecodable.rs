@@ -151,7 +151,9 @@ async fn an_unsafe_deletion_needs_its_own_right_and_removes_only_what_cannot_be_
     let mut graceful = options();
     graceful["gracePeriodSeconds"] = 1.into();
     cluster.delete(&path, graceful).await.fails_with(422, "together with .gracePeriodSeconds");
-    cluster.delete(&format!("{path}?dryRun=All"), options()).await.ok();
+    let mut dry_run = options();
+    dry_run["dryRun"] = json!(["All"]);
+    cluster.delete(&path, dry_run).await.ok();
     cluster.delete(&path, options()).await.ok();
     assert_eq!(cluster.delete(&path, options()).await.code, 404, "the longer key is another object");
 

@@ -154,7 +154,10 @@ pub fn update(
     let mut warnings = Vec::new();
     let errors = match &resource.object {
         ObjectType::BuiltIn(ty) => {
-            defaults::apply(new, ty);
+            // The status of a Service has its defaults by the type in the request, and gets none by the stored type.
+            if subresource != Some(Subresource::Status) || !resource.is("", "services") {
+                defaults::apply(new, ty);
+            }
             drop_disabled_fields(&resource.kind, new, Some(old));
             let errors = if let Some(written) = subresource {
                 defaults::prepare_subresource(new, old, ty, written);

@@ -103,3 +103,23 @@ async fn the_kubernetes_service_leads_to_every_live_api_server() {
     // It cannot renew its lease any more.
     until(&[6443], "/registry/masterleases/10.0.0.1:7443").await;
 }
+
+#[tokio::test]
+async fn the_mode_of_an_address_gets_its_default_by_the_type_in_the_request() {
+    let cluster = Cluster::new().await;
+    let services = "/api/v1/namespaces/default/services";
+    let path = format!("{services}/a/status");
+    let mut service = json!({"metadata": {"name": "a"}, "spec": {"type": "LoadBalancer", "ports": [{"port": 80}]}});
+    cluster.post(services, service.clone()).await.ok();
+    let status = |address: &str| json!({"loadBalancer": {"ingress": [{"ip": address}]}});
+
+    let without_spec = json!({"metadata": {"name": "a"}, "status": status("192.0.2.1")});
+    cluster.put(&path, without_spec).await.fails_with(422, "status.loadBalancer.ingress[0].ipMode: Required value");
+
+    service["status"] = status("192.0.2.1");
+    let replaced = cluster.put(&path, service).await.ok();
+    let patched = cluster.merge(&path, json!({"status": status("192.0.2.2")})).await.ok();
+    for written in [replaced, patched] {
+        assert_eq!(written["status"]["loadBalancer"]["ingress"][0]["ipMode"], "VIP");
+    }
+}

@@ -10,7 +10,7 @@ use std::collections::{HashMap, HashSet};
 use serde_json::{Map, Value};
 
 use super::{PatchError, go_text};
-use crate::schema::{Patch, Shape, Type};
+use crate::schema::{Field, Patch, Shape, Type};
 
 const DIRECTIVE: &str = "$patch";
 const RETAIN_KEYS: &str = "$retainKeys";
@@ -59,40 +59,45 @@ fn no_list(value: &Value) -> PatchError {
 
 /// Where in the schema a map of the patch stands.
 #[derive(Clone, Copy)]
-enum Place<'a> {
+enum Place {
     Struct(&'static Type),
-    /// A map whose values have this shape.
-    Values(&'a Shape),
+    /// A map with any keys.
+    Map,
     /// The schema does not say.
     Free,
 }
 
-impl Place<'_> {
-    fn of(shape: &Shape) -> Place<'_> {
+impl Place {
+    fn of(shape: &Shape) -> Place {
         match shape {
-            Shape::Map(values) => Place::Values(values),
+            Shape::Map(_) => Place::Map,
             shape => shape.structure().map_or(Place::Free, Place::Struct),
         }
     }
 
     /// The place of a field's value, and for a list of its elements; and how the field is patched.
-    fn below(&self, key: &str) -> (Place<'_>, Patch) {
-        let (shape, patch) = match self {
-            Place::Struct(ty) => match ty.field(key) {
-                Some(field) => (&field.shape, field.patch),
-                None => return (Place::Free, Patch::default()),
-            },
-            Place::Values(shape) => (*shape, Patch::default()),
-            Place::Free => return (Place::Free, Patch::default()),
+    fn below(self, key: &str) -> Result<(Place, Patch), PatchError> {
+        let field = self.field(key)?;
+        Ok(match &field.shape {
+            Shape::List(item) => (Place::of(item), field.patch),
+            shape => (Place::of(shape), field.patch),
+        })
+    }
+
+    /// The field for a map or list that object and patch both have. As in kube-apiserver, only a field can be merged.
+    fn field(self, key: &str) -> Result<&'static Field, PatchError> {
+        let unknown = |structure: &str| {
+            unmergeable(format!("unable to find api field in struct {structure} for the json field {key:?}"))
         };
-        match shape {
-            Shape::List(item) => (Place::of(item), patch),
-            shape => (Place::of(shape), patch),
+        match self {
+            Place::Struct(ty) => ty.field(key).ok_or_else(|| unknown(ty.name)),
+            Place::Map => Err(unmergeable("merging an object in json but data type is not struct, instead is: map")),
+            Place::Free => Err(unknown("RawExtension")),
         }
     }
 }
 
-fn merge_map(mut object: Object, mut patch: Object, place: Place<'_>) -> Result<Object, PatchError> {
+fn merge_map(mut object: Object, mut patch: Object, place: Place) -> Result<Object, PatchError> {
     if !patch.keys().any(|key| key.starts_with('$')) {
         return merge_members(object, patch, place);
     }
@@ -117,7 +122,7 @@ fn merge_map(mut object: Object, mut patch: Object, place: Place<'_>) -> Result<
 }
 
 /// Merges a patch whose only directives are deletions from lists.
-fn merge_members(mut object: Object, patch: Object, place: Place<'_>) -> Result<Object, PatchError> {
+fn merge_members(mut object: Object, patch: Object, place: Place) -> Result<Object, PatchError> {
     for (key, value) in patch {
         if let Some(key) = key.strip_prefix(DELETE_FROM_LIST) {
             if let (Some(Value::Array(items)), Value::Array(gone)) = (object.get_mut(key), &value) {
@@ -133,11 +138,11 @@ fn merge_members(mut object: Object, patch: Object, place: Place<'_>) -> Result<
         }
         match (object.get_mut(&key), value) {
             (Some(Value::Object(old)), Value::Object(new)) => {
-                let (below, how) = place.below(&key);
+                let (below, how) = place.below(&key)?;
                 *old = if how.replace { new } else { merge_map(std::mem::take(old), new, below)? };
             }
             (Some(Value::Array(old)), Value::Array(new)) => {
-                let (below, how) = place.below(&key);
+                let (below, how) = place.below(&key)?;
                 let own = std::mem::take(old);
                 *old = match how.key.filter(|_| how.merge).and_then(|key| counterparts(&own, &new, key)) {
                     Some(counterparts) => merge_short_list(own, new, &counterparts, below)?,
@@ -178,7 +183,7 @@ fn merge_short_list(
     mut old: Vec<Value>,
     new: Vec<Value>,
     counterparts: &[Option<usize>],
-    place: Place<'_>,
+    place: Place,
 ) -> Result<Vec<Value>, PatchError> {
     let mut merged = Vec::with_capacity(old.len() + new.len());
     // The elements that the patch does not name precede the first named one that they preceded before.
@@ -212,17 +217,23 @@ fn retain_keys(object: &mut Object, patch: &mut Object) -> Result<(), PatchError
 }
 
 /// Merges the lists whose order the patch gives with `$setElementOrder`.
-fn merge_ordered_lists(object: &mut Object, patch: &mut Object, place: Place<'_>) -> Result<(), PatchError> {
+fn merge_ordered_lists(object: &mut Object, patch: &mut Object, place: Place) -> Result<(), PatchError> {
     let directives: Vec<String> = patch.keys().filter(|key| key.starts_with(SET_ORDER)).cloned().collect();
     for directive in directives {
         let order = take_list(patch, &directive)?.unwrap_or_default();
         let key = directive.strip_prefix(SET_ORDER).unwrap_or_default();
-        let (below, how) = place.below(key);
+        let (below, how) = place.below(key)?;
         let original = take_list(object, key)?;
         let patched = take_list(patch, key)?;
+        // kube-apiserver patches an object that has null in such a field.
+        if original.is_none() && place.field(key)?.keep {
+            return Err(no_list(&Value::Null));
+        }
         check_order(patched.as_deref().unwrap_or_default(), &order, how.key)?;
+        let is_empty = [&original, &patched].into_iter().flatten().all(Vec::is_empty);
         let (merged, server_order) = match (original, patched) {
             (None, None) => continue,
+            _ if is_empty => return Err(unmergeable("no elements in any of the given slices")),
             (Some(original), None) => (original.clone(), original),
             (None, Some(patched)) => (patched.into_iter().filter_map(without_directives).collect(), Vec::new()),
             (Some(original), Some(patched)) if how.merge => merge_list(original, patched, below, how)?,
@@ -284,7 +295,7 @@ fn identity(item: &Value, key: Option<&'static str>) -> Result<String, PatchErro
 fn merge_list(
     old: Vec<Value>,
     new: Vec<Value>,
-    place: Place<'_>,
+    place: Place,
     how: Patch,
 ) -> Result<(Vec<Value>, Vec<Value>), PatchError> {
     same_type(&old, &new)?;

@@ -161,3 +161,33 @@ kind: v1 Pod
 object: {spec: {containers: [{name: b}, {name: d}, {name: a}]}}
 patch: {spec: {$setElementOrder/containers: [{name: b}, {name: c}], containers: [{name: d, $patch: delete}, {name: b}, {name: c}]}}
 result: {spec: {containers: [{name: b}, {name: a}, {name: c}]}}
+---
+about: a list that is empty in object and patch cannot be ordered
+kind: v1 Pod
+object: {metadata: {name: a}}
+patch: {metadata: {$setElementOrder/finalizers: [], finalizers: []}}
+error: "500 no elements in any of the given slices"
+---
+about: neither can a list that is written as null
+kind: storage.k8s.io/v1 CSINode
+object: {spec: {}}
+patch: {spec: {$setElementOrder/drivers: [{name: a}], drivers: [{name: a}]}}
+error: "500 expected a []interface {}, but received a %!s(<nil>)"
+---
+about: the outermost members of data without a schema can be set
+kind: apps/v1 ControllerRevision
+object: {data: {a: 1, b: {c: 1}}}
+patch: {data: {a: 2, d: {e: 1}}}
+result: {data: {a: 2, b: {c: 1}, d: {e: 1}}}
+---
+about: its maps cannot be merged
+kind: apps/v1 ControllerRevision
+object: {data: {b: {c: 1}}}
+patch: {data: {b: {c: 2}}}
+error: "500 unable to find api field in struct RawExtension for the json field \"b\""
+---
+about: nor can the lists in a map
+kind: certificates.k8s.io/v1 CertificateSigningRequest
+object: {spec: {extra: {a: [b]}}}
+patch: {spec: {extra: {a: [c]}}}
+error: "500 merging an object in json but data type is not struct, instead is: map"

@@ -59,6 +59,9 @@ fn parse_observed(json: &[u8], observer: &impl Fn(&Path<'_>, bool)) -> Result<Va
 /// # Errors
 /// If the document is malformed, or JSON cannot express it. The message is that of Kubernetes.
 pub fn parse_strict_yaml(text: &[u8]) -> Result<(Value, Vec<String>), serde_yaml_ng::Error> {
+    if let Some(probe) = without_yaml_1_2(text) {
+        yaml::to_json(&probe).map_err(serde_yaml_ng::Error::custom)?;
+    }
     // Most configurations to apply are JSON, whose parser is much faster. The conversion makes 1.0 an integer.
     if let Some((value, duplicates)) = text.starts_with(b"{").then(|| parse_strict(text).ok()).flatten()
         && duplicates.is_empty()
@@ -68,6 +71,22 @@ pub fn parse_strict_yaml(text: &[u8]) -> Result<(Value, Vec<String>), serde_yaml
     }
     let converted = yaml::to_json(text).map_err(serde_yaml_ng::Error::custom)?;
     Ok((converted.value, converted.duplicates))
+}
+
+/// Kubernetes reads YAML 1.1, and our parser also the escape `\/` and the directive of 1.2. Returns a text that has an
+/// unknown escape and an unknown version in their places, if there are any. Where they are mere text, it stays valid.
+fn without_yaml_1_2(text: &[u8]) -> Option<Vec<u8>> {
+    let is_escape = |at: &usize| text[..*at].iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 1;
+    let slashes = memchr::memmem::find_iter(text, b"\\/").map(|at| at + 1).filter(is_escape);
+    let versions = memchr::memmem::find_iter(text, b"%YAML").filter_map(|at| {
+        let version = text[at + "%YAML".len()..].trim_ascii_start();
+        version.starts_with(b"1.2").then(|| text.len() - version.len() + "1.".len())
+    });
+    let mut probe = None;
+    for at in slashes.chain(versions) {
+        probe.get_or_insert_with(|| text.to_vec())[at] = b'9';
+    }
+    probe
 }
 
 fn has_whole_float(value: &Value) -> bool {
@@ -231,6 +250,19 @@ mod tests {
         let (value, duplicates) = parse_strict_yaml(b"a: 1\n8080: x\ntrue: y\na: 2\n").unwrap();
         assert_eq!(value, json!({"a": 2, "8080": "x", "true": true}));
         assert_eq!(duplicates, [r#"line 4: key "a" already set in map"#]);
+    }
+
+    #[test]
+    fn what_only_yaml_1_2_has_is_refused() {
+        let parse = |text: &str| parse_strict_yaml(text.as_bytes()).map(|read| read.0).map_err(|why| why.to_string());
+        for text in [r#"{"a": "b\/c"}"#, r#"a: "b\\\/c""#] {
+            assert!(parse(text).unwrap_err().contains("found unknown escape character"), "{text}");
+        }
+        assert!(parse("%YAML  1.2\n---\na: b").unwrap_err().contains("found incompatible YAML document"));
+        for text in [r"a: b\/c", r"a: 'b\/c'", r#"{"a": "b\\/c"}"#, "%YAML 1.1\n---\na: |-\n  b\\/c"] {
+            assert_eq!(parse(text), Ok(json!({"a": r"b\/c"})), "{text}");
+        }
+        assert_eq!(parse("a: '%YAML 1.2'"), Ok(json!({"a": "%YAML 1.2"})));
     }
 
     #[test]

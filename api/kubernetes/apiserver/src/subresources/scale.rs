@@ -57,7 +57,15 @@ impl Change {
         let mut new = match self {
             Change::Apply(config) => {
                 let force = request.query.flag("force");
-                return normalized(field_manager(request).apply(Some(live), config, force)?.object);
+                let is_custom = request.resource().codec.is_some();
+                if is_custom && live.pointer("/metadata/managedFields/0").is_none() {
+                    return Err(unconvertible("create manager for existing fields: failed to convert live object"));
+                }
+                let applied = field_manager(request).apply(Some(live), config, force)?;
+                if is_custom && applied.is_changed {
+                    return Err(unconvertible("convert new object"));
+                }
+                return normalized(applied.object);
             }
             Change::Patch(kind, patch) => patch.apply_to_scale(request, *kind, &live)?,
             Change::Replace(body) => body.clone(),
@@ -65,6 +73,15 @@ impl Change {
         field_manager(request).update(Some(&live), &mut new);
         Ok(new)
     }
+}
+
+/// kube-apiserver fails in these steps of an apply to the scale of a custom resource. A client that relied on such an
+/// apply would only work here.
+fn unconvertible(step: &str) -> StatusError {
+    StatusError::plain(format!(
+        "failed to {step} to proper version: as in Kubernetes, the scale of a custom resource cannot be applied; use \
+         a merge patch or an update"
+    ))
 }
 
 /// Whether a custom resource has no number of replicas. A built-in kind leaves out 0.

@@ -190,3 +190,20 @@ async fn a_group_has_an_api_service_while_it_is_defined() {
     cluster.delete(&format!("{DEFINITIONS}/crontabs.example.com"), json!({})).await.ok();
     poll::until(async || cluster.get(service).await.code == 404).await;
 }
+
+#[tokio::test]
+async fn an_apply_cannot_change_the_scale_of_a_custom_resource() {
+    let cluster = Cluster::new().await;
+    cluster.post(DEFINITIONS, definition()).await.ok();
+    cluster.post(TABS, tab("a", json!({"cronSpec": "* * * * *", "replicas": 2}))).await.ok();
+    let apply = async |query: &str, replicas: i64| {
+        let scale = json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replicas": replicas}});
+        cluster.send(Method::PATCH, &format!("{TABS}/a/scale?fieldManager=m{query}"), APPLY, scale.to_string()).await
+    };
+    apply("", 3).await.fails_with(409, "Apply failed with 1 conflict");
+    apply("&force=true", 3).await.fails_with(500, "failed to convert new object");
+    assert_eq!(apply("", 2).await.ok()["spec"]["replicas"], 2);
+
+    cluster.merge(&format!("{TABS}/a"), json!({"metadata": {"managedFields": [{}]}})).await.ok();
+    apply("", 2).await.fails_with(500, "failed to create manager for existing fields");
+}

@@ -142,6 +142,12 @@ impl Run<'_> {
                     self.descend(part, around, &schema.path_of(name, path))?;
                 }
             }
+            // A stored list can outlast a change of its schema to an object. Its elements then have no type for rules.
+            (Value::Array(elements), Some(items)) if schema.kind == Kind::Object && !items.cel.is_empty() => {
+                let why = "rule compiler initialization error: failed to convert to declType for CEL validation rules";
+                let first = elements.first().map(|_| failure(shown(&path.index(0)), items, why.into()));
+                self.errors.0.extend(first);
+            }
             (Value::Array(elements), Some(items)) if items.has_cel => {
                 let before = OldElements::new(old, schema);
                 for (at, element) in elements.iter().enumerate() {
@@ -334,6 +340,16 @@ mod tests {
         let old = json!({"a": [0]});
         assert_eq!(findings(&schema, &json!({"a": [0], "b": 1}), Some(&old)), ["warning a[0]: Invalid value: 0: m"]);
         assert_eq!(findings(&schema, &json!({"a": [0, 1]}), Some(&old)), ["a[0]|m"]);
+    }
+
+    #[test]
+    fn a_rule_for_the_items_of_an_object_fails_on_a_stored_list() {
+        let items = json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self > 0"}]});
+        let schema = json!({"type": "object", "properties": {"a": {"type": "object", "items": items}}});
+        let stored = json!({"a": [1]});
+        let why = "rule compiler initialization error: failed to convert to declType for CEL validation rules";
+        assert_eq!(findings(&schema, &stored, Some(&stored)), [format!("a[0]|{why}")]);
+        assert_eq!(findings(&schema, &json!({"a": {}}), Some(&stored)), Vec::<String>::new());
     }
 
     #[test]

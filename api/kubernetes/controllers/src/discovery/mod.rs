@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, Notify, watch};
 use tokio::time::Instant;
 
 use crate::error::Error;
-pub(crate) use resources::{ApiResource, ApiResources, names_kind};
+pub(crate) use resources::{ApiResource, ApiResources, names_kind, no_match};
 
 /// Pause before the discovery that follows a change of a CustomResourceDefinition or APIService. An API server may
 /// serve the change later than it reports it, so further discoveries follow, each after four times the last pause.

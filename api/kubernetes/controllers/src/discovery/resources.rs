@@ -51,6 +51,11 @@ impl ApiResources {
         self.preferred.iter()
     }
 
+    /// Returns all resources in all of their versions.
+    pub(crate) fn in_all_versions(&self) -> impl Iterator<Item = &ApiResource> {
+        self.preferred.iter().chain(&self.others)
+    }
+
     /// Returns the group versions that could not be read, each with the reason. Their resources are missing.
     pub(crate) fn failures(&self) -> &BTreeMap<String, String> {
         &self.failures
@@ -74,6 +79,11 @@ impl ApiResources {
             let is_wanted = |other: &&ApiResource| (other.gvr.group, other.gvr.version, other.gvr.kind) == wanted;
             self.others.iter().find(is_wanted).unwrap_or(preferred)
         });
-        found.ok_or_else(|| Error::Invalid(format!("no matches for kind {kind:?} in version {api_version:?}")))
+        found.ok_or_else(|| no_match(api_version, kind))
     }
+}
+
+/// Returns the error for a kind that is not served in a version.
+pub(crate) fn no_match(api_version: &str, kind: &str) -> Error {
+    Error::Invalid(format!("no matches for kind {kind:?} in version {api_version:?}"))
 }

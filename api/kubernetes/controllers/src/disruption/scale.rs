@@ -7,6 +7,7 @@ use kelson_wire::kube::{GroupVersion, Gvr, OwnerReference};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::context::{ControllerContext, join};
+use crate::discovery::no_match;
 use crate::error::Error;
 use crate::view::Pod;
 
@@ -69,7 +70,10 @@ async fn read(
 ) -> Result<Option<ControllerScale>, Error> {
     let served = context.discovery.cached().await;
     let resource = served.find(&owner.api_version, &owner.kind)?;
-    let Gvr { group, resource: plural, .. } = resource.gvr;
+    let Gvr { group, version, resource: plural, .. } = resource.gvr;
+    if *version != GroupVersion::parse(&owner.api_version).version {
+        return Err(no_match(&owner.api_version, &owner.kind));
+    }
     if !resource.has_scale {
         let name = if group.is_empty() { plural.to_string() } else { format!("{plural}.{group}") };
         return Err(Error::Invalid(format!("{name} does not implement the scale subresource")));

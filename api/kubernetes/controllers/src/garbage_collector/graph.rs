@@ -179,7 +179,8 @@ impl Graph {
             }
         }
         for owner in &after.0 {
-            if before.0.iter().any(|known| known.uid == owner.uid) {
+            // A reference that gets a served version can make its object collectable.
+            if before.0.iter().any(|known| known.uid == owner.uid && known.api_version == owner.api_version) {
                 continue;
             }
             let owner_uid: Uid = owner.uid.as_str().into();

@@ -2,6 +2,7 @@
 
 mod graph;
 mod monitors;
+mod versions;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::events::Events;
 use crate::view::{Owners, PartialObject};
 use graph::{FOREGROUND, GcAction, Graph, ORPHAN, Object};
 use monitors::{Monitors, WatchedResources};
+use versions::ServedVersions;
 
 /// Attempts of a guarded write before the queue's backoff applies.
 const ATTEMPTS: usize = 3;
@@ -45,6 +47,7 @@ pub(crate) struct GarbageCollector {
     graph: Mutex<Graph>,
     /// Resources in which owners are looked up, by group and kind.
     kinds: RwLock<FxHashMap<(&'static str, &'static str), &'static Gvr>>,
+    versions: RwLock<ServedVersions>,
     /// Names of the latest deleted CustomResourceDefinitions. Their objects do not exist.
     deleted_definitions: Mutex<VecDeque<Arc<str>>>,
     watched: WatchedResources,
@@ -89,6 +92,7 @@ impl GarbageCollector {
             collects,
             graph: Mutex::default(),
             kinds: RwLock::default(),
+            versions: RwLock::default(),
             deleted_definitions: Mutex::default(),
             watched: WatchedResources::default(),
         });
@@ -169,6 +173,11 @@ impl GarbageCollector {
                 let Some(object) = graph.get(uid) else { return Ok(()) };
                 (graph.decide(uid, &present), object.clone())
             };
+            if matches!(action, GcAction::RemoveOwners(_) | GcAction::Delete { .. })
+                && let Some(owner) = object.owners.0.iter().find(|owner| self.versions.read().lacks(owner))
+            {
+                return Err(unknown_owner(&object, owner));
+            }
             match action {
                 GcAction::Keep => return self.check_observed(&unobserved),
                 GcAction::LookUp(owners) => {
@@ -236,12 +245,7 @@ impl GarbageCollector {
         let group = GroupVersion::parse(&owner.api_version).group;
         let is_named = |gvr: &&Gvr| gvr.group == group && names_kind(&owner.kind, gvr);
         let found = self.kinds.read().values().copied().filter(is_named).min_by_key(|gvr| gvr.kind != owner.kind);
-        let Some(gvr) = found else {
-            return Err(Error::Invalid(format!(
-                "no matches for kind {:?} in version {:?}: owner of {}/{}",
-                owner.kind, owner.api_version, object.namespace, object.name
-            )));
-        };
+        let gvr = found.ok_or_else(|| unknown_owner(object, owner))?;
         if gvr.namespaced && object.namespace.is_empty() {
             tracing::debug!(object = %object.name, owner = owner.name, "cluster-scoped object with a namespaced owner");
             return Ok(Found::Invalid);
@@ -423,6 +427,14 @@ impl Controller for GarbageCollector {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
         self.act(key).await.map(|()| None)
     }
+}
+
+/// The failure for an owner whose kind or version is not served. The object is checked again with backoff.
+fn unknown_owner(object: &Object, owner: &OwnerReference) -> Error {
+    Error::Invalid(format!(
+        "no matches for kind {:?} in version {:?}: owner of {}/{}",
+        owner.kind, owner.api_version, object.namespace, object.name
+    ))
 }
 
 fn owners_of(meta: &ObjectMeta) -> Arc<Owners> {

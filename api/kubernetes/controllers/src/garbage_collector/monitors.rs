@@ -137,7 +137,8 @@ impl Monitors {
         let watched = self.running.values().map(|monitor| *monitor.gvr.lock());
         let kinds = watched.chain(served.iter().map(|resource| resource.gvr)).map(|gvr| ((gvr.group, gvr.kind), gvr));
         *self.collector.kinds.write() = kinds.collect();
-        if self.running.len() > known {
+        let has_other_versions = self.collector.versions.write().follow(served);
+        if self.running.len() > known || has_other_versions {
             self.collector.retry_unknown_owners();
         }
     }

@@ -100,12 +100,35 @@ async fn dependents_survive_a_change_of_version_and_go_with_the_definition() {
     cluster.until(&Gvr::CONFIG_MAPS, "marker", Value::is_null).await;
     let versions = json!({"spec": {"versions": [version("v1", false, true), version("v2", true, false)]}});
     cluster.patch(&Gvr::CUSTOM_RESOURCE_DEFINITIONS, &definition_name(&WIDGETS), versions).await;
+    for name in ["a", "b"] {
+        let owner = cluster.get(&NEXT, name).await;
+        cluster.patch(&Gvr::CONFIG_MAPS, name, owned_by(name, &owner)).await;
+    }
     cluster.delete(&NEXT, "a", json!({"propagationPolicy": "Foreground"})).await;
     cluster.until(&NEXT, "a", Value::is_null).await;
     assert!(cluster.get(&Gvr::CONFIG_MAPS, "a").await.is_null());
     assert!(!cluster.get(&Gvr::CONFIG_MAPS, "b").await.is_null());
     cluster.delete(&Gvr::CUSTOM_RESOURCE_DEFINITIONS, &definition_name(&WIDGETS), json!({})).await;
     cluster.until(&Gvr::CONFIG_MAPS, "b", Value::is_null).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dependent_stays_while_it_names_its_owner_in_a_version_that_is_not_served() {
+    let cluster = running_cluster(0).await;
+    let owner = cluster.create(&Gvr::DEPLOYMENTS, deployment(0)).await;
+    let mut outdated = owner.clone();
+    outdated["apiVersion"] = json!("apps/v1beta2");
+    cluster.create(&Gvr::CONFIG_MAPS, owned_by("outdated", &outdated)).await;
+    cluster.delete(&Gvr::DEPLOYMENTS, "web", json!({})).await;
+    // Each of these is queued after the dependent above.
+    for _ in 0..3 {
+        cluster.create(&Gvr::CONFIG_MAPS, owned_by("marker", &owner)).await;
+        cluster.until(&Gvr::CONFIG_MAPS, "marker", Value::is_null).await;
+    }
+    assert!(cluster.get(&Gvr::CONFIG_MAPS, "outdated").await.is_object());
+
+    cluster.patch(&Gvr::CONFIG_MAPS, "outdated", owned_by("outdated", &owner)).await;
+    cluster.until(&Gvr::CONFIG_MAPS, "outdated", Value::is_null).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -204,6 +227,12 @@ async fn a_budget_reads_the_scale_of_a_custom_controller_with_a_built_in_name() 
     cluster.create(&Gvr::DISRUPTION_BUDGETS, json!({"metadata": {"name": "db"}, "spec": spec})).await;
     let found = cluster.until(&Gvr::DISRUPTION_BUDGETS, "db", |found| found["status"]["disruptionsAllowed"] == 1).await;
     assert_eq!((&found["status"]["expectedPods"], &found["status"]["desiredHealthy"]), (&json!(3), &json!(2)));
+
+    let mut outdated = owner;
+    outdated["apiVersion"] = json!("example.com/v1beta1");
+    cluster.patch(&Gvr::PODS, "db-0", owned_by("db-0", &outdated)).await;
+    let fails = |found: &Value| found["status"]["conditions"].to_string().contains("no matches for kind");
+    cluster.until(&Gvr::DISRUPTION_BUDGETS, "db", fails).await;
 }
 
 /// Fails to list widgets, as an API server does while their conversion webhook is down.

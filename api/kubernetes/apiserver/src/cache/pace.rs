@@ -32,6 +32,7 @@ const LAST_RETRY: u8 = 16;
 /// The batches of one watch.
 pub struct Pace {
     pacer: Pacer,
+    last_sent: Instant,
     /// Moving average of the changes in a batch, and the batches since the watch was quiet.
     batch: f32,
     batches: u8,
@@ -47,6 +48,7 @@ impl Pace {
     pub fn new(now: Instant) -> Pace {
         Pace {
             pacer: Pacer::new(QUIET_RATE, now),
+            last_sent: now,
             batch: USUAL_BATCH,
             batches: 0,
             was_usual: true,
@@ -80,6 +82,7 @@ impl Pace {
             }
         }
         self.pacer.count(changes, now);
+        self.last_sent = now;
     }
 
     /// The time until which a new change waits for more, if it does. The last moments before the `deadline` of the
@@ -90,7 +93,9 @@ impl Pace {
 
     fn next_tick(&self, now: Instant) -> Option<Instant> {
         let period = if self.batch >= LARGE_BATCH { TICK / 2 } else { TICK };
-        (self.pacer.is_busy(now) && !self.is_in_trial(now)).then(|| next_multiple(period, now))
+        // A load that fills the batches leaves no tick empty. So it has ended, and this change begins something new.
+        let follows_lull = self.batch >= USUAL_BATCH && now >= self.last_sent + TICK;
+        (self.pacer.is_busy(now) && !follows_lull && !self.is_in_trial(now)).then(|| next_multiple(period, now))
     }
 
     fn is_in_trial(&self, now: Instant) -> bool {
@@ -165,6 +170,18 @@ mod tests {
         assert_eq!(delay(BURST, 100 * TICK), None);
         assert_eq!(delay(BURST + 1, 100 * TICK), Some(next_multiple(TICK, now)));
         assert_eq!(delay(BURST + 1, TICK), None);
+    }
+
+    #[test]
+    fn only_the_first_change_after_the_end_of_a_load_is_sent_at_once() {
+        let mut now = start();
+        let mut pace = Pace::new(now);
+        open_loop(&mut pace, &mut now, 2 * MILLISECOND);
+        assert!(pace.next_tick(now + TICK / 2).is_some());
+        now += TICK;
+        assert_eq!(pace.next_tick(now), None);
+        pace.count(1, now);
+        assert!(pace.next_tick(now + MILLISECOND).is_some());
     }
 
     #[test]

@@ -92,6 +92,13 @@ impl Deployments {
     fn set_changed(&self, delta: &Delta<ReplicaSet>) {
         let before = delta.old.as_deref().and_then(deployment_key);
         let after = delta.new.as_deref().and_then(deployment_key);
+        // A complete status that has become wrong does not wait for the interval.
+        if let (Some(key), Some(old), Some(new)) = (&after, &delta.old, &delta.new)
+            && new.status.available_replicas < old.status.available_replicas
+            && self.context.deployments.get(key).is_some_and(|owner| status::is_complete(&owner, &owner.status))
+        {
+            self.queue.add_now(key.clone());
+        }
         for key in [&before, &after].into_iter().flatten() {
             self.queue.add(key.clone());
         }

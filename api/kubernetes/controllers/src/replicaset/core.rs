@@ -61,6 +61,14 @@ fn is_settled(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
     [status.replicas, status.available_replicas] == [set.replicas(); 2] && status.terminating_replicas.unwrap_or(0) == 0
 }
 
+/// Whether a pod has stopped being ready while the stored status still has all pods as available. `new` is `None` for
+/// a pod that is gone.
+pub(super) fn outdates_complete_status(set: &ReplicaSet, old: &Pod, new: Option<&Pod>) -> bool {
+    let serves = |pod: &Pod| pod.ready && pod.is_active();
+    let is_complete = [set.status.replicas, set.status.available_replicas] == [set.replicas(); 2];
+    is_complete && serves(old) && !new.is_some_and(serves)
+}
+
 /// Whether a changed status can wait for the next one. The desired state, conditions, and a loss of available pods,
 /// which rollouts must not miss, cannot.
 pub(super) fn is_intermediate(set: &ReplicaSet, status: &ReplicaSetStatus) -> bool {
@@ -161,6 +169,24 @@ mod tests {
         assert!(!waits(6, counts(6, 6, 0)) && !waits(2, counts(2, 2, 0)), "the desired state");
         assert!(!waits(6, counts(6, 3, 0)) && !waits(2, counts(2, 1, 2)), "a loss of available pods");
         assert!(!waits(6, ReplicaSetStatus { conditions: vec![Condition::default()], ..counts(6, 5, 0) }));
+    }
+
+    #[test]
+    fn only_the_first_loss_of_a_complete_set_is_urgent() {
+        let with_status = |wanted, available_replicas| {
+            let status = ReplicaSetStatus { replicas: 4, available_replicas, ..ReplicaSetStatus::default() };
+            ReplicaSet { status, ..set(wanted) }
+        };
+        let ready = Pod { ready: true, ..Pod::default() };
+        let terminating = Pod { deleted: 1, ..ready.clone() };
+        let complete = with_status(4, 4);
+        for new in [None, Some(&terminating), Some(&Pod::default())] {
+            assert!(outdates_complete_status(&complete, &ready, new));
+            assert!(!outdates_complete_status(&with_status(4, 3), &ready, new), "the status shows a loss");
+            assert!(!outdates_complete_status(&with_status(2, 4), &ready, new), "the controller scales down");
+        }
+        assert!(!outdates_complete_status(&complete, &ready, Some(&ready)));
+        assert!(!outdates_complete_status(&complete, &terminating, None));
     }
 
     #[test]

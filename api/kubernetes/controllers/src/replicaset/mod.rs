@@ -94,6 +94,15 @@ impl ReplicaSets {
         if let Some(key) = before.as_ref().or(after.as_ref()) {
             self.expectations.observe(key, delta);
         }
+        // A client that has deleted a pod waits for the status to be complete, and must not find the old one.
+        if let (Some(key), Some(old)) = (&before, &delta.old)
+            && old.ready
+            && let Some(set) = self.sets.get(key)
+            && core::outdates_complete_status(&set, old, delta.new.as_deref())
+            && pause_for(usize::try_from(set.replicas()).unwrap_or(0)) <= INTERVAL
+        {
+            self.queue.add_now(key.clone());
+        }
         if let Some(key) = before.clone().filter(|before| after.as_ref() != Some(before)) {
             self.queue.add(key);
         }
@@ -184,7 +193,7 @@ impl Controller for ReplicaSets {
             return Ok(None);
         };
         let size = self.context.pods_by_owner.count(&set.metadata.namespace, &set.metadata.uid);
-        let pause = INTERVAL_PER_POD.saturating_mul(u32::try_from(size).unwrap_or(u32::MAX));
+        let pause = pause_for(size);
         self.queue.hold(key, pause.min(MAX_INTERVAL));
         let may_write = self.expectations.satisfied(key);
         let mut pods = self.claimed(&set).await?;
@@ -222,6 +231,11 @@ impl Controller for ReplicaSets {
         scaled?;
         Ok(delay.or_else(|| Pod::next_available(&pods, set.spec.min_ready_seconds, since_epoch(now))))
     }
+}
+
+/// Returns the minimum time between two runs for a ReplicaSet with so many pods.
+fn pause_for(pods: usize) -> Duration {
+    INTERVAL_PER_POD.saturating_mul(u32::try_from(pods).unwrap_or(u32::MAX))
 }
 
 /// Returns the key of the Deployment that owns a ReplicaSet.

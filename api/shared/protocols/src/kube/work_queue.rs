@@ -129,6 +129,13 @@ impl WorkQueue {
         }
     }
 
+    /// Adds a key without regard to the interval. For rare changes that clients expect to see at once.
+    pub fn add_now(&self, key: Key) {
+        if self.state.lock().push(key, Instant::now()) {
+            self.wake.notify_one();
+        }
+    }
+
     /// Adds a key after `delay`, or earlier if it is added otherwise or has an earlier timer.
     pub fn add_after(&self, key: Key, delay: Duration) {
         if delay.is_zero() {
@@ -359,6 +366,18 @@ mod tests {
             (first, queue.next().await)
         };
         assert_eq!(both.await, (key("later"), key("now")));
+    }
+
+    #[tokio::test]
+    async fn an_urgent_key_does_not_wait_for_the_interval() {
+        let queue = WorkQueue::new(Duration::from_secs(3600));
+        queue.add(key("a"));
+        queue.done(&queue.next().await);
+        queue.add(key("a"));
+        assert_eq!(queue.statistics().depth, 0);
+        queue.add_now(key("a"));
+        assert_eq!(queue.statistics().depth, 1);
+        assert_eq!(queue.next().await, key("a"));
     }
 
     #[test]

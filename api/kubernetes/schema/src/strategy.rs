@@ -107,6 +107,8 @@ pub struct Strategy {
     /// Whether an update runs `validate` and `validate_spec`, and may keep the errors that the old object has. If not,
     /// `validate_update` has all rules of an update.
     pub(crate) ratchets: bool,
+    /// The rules that a write of the status skips. An update may not keep their errors, unless the object is deleted.
+    pub(crate) validate_skipped: fn(&Value, &mut Errors),
     /// Fields that keep their values, such as `type` or `spec.controller`.
     pub(crate) immutable: &'static [&'static str],
     /// What else an update may not change.
@@ -184,6 +186,7 @@ impl Strategy {
             validate_create: |_, _| {},
             revalidation: Revalidation::Content,
             ratchets: true,
+            validate_skipped: |_, _| {},
             immutable: &[],
             validate_update: |_, _, _| {},
             validate_status: |_, _, _| {},

@@ -225,6 +225,7 @@ async fn check(
     let old = &current.value;
     kinds::check_event(request, new, Some(old))?;
     request.notes.warn_all(prepare_update(resource, subresource, old, new)?);
+    kinds::check_empty_data(request, new, old)?;
     let has_empty_collection = request.notes.has_empty_collection.load(Ordering::Relaxed);
     if has_empty_collection && resource.strategy.counts_empty_collections {
         let generation = old["metadata"]["generation"].as_i64().unwrap_or_default();

@@ -4,6 +4,7 @@
 //! kind: they call [`hooks`], and the functions that this module re-exports, which do nothing for other kinds.
 
 mod certificate_signing_request;
+mod config_data;
 pub(crate) mod custom_resource_definition;
 mod event;
 mod hooks;
@@ -16,6 +17,7 @@ mod rbac;
 pub(crate) mod service;
 mod validating_admission_policy;
 
+pub(crate) use config_data::{check_empty_data, note_empty_data};
 pub(crate) use event::check_event;
 pub(crate) use hooks::{DeletionStep, GraceInputs, KindHooks};
 pub(crate) use service::allocation::{claim, is_service, release};

@@ -12,7 +12,6 @@ pub(super) const HOOKS: KindHooks = KindHooks {
         &[("status", "daemonEndpoints")],
         &[("status", "declaredFeatures")],
         &[("status", "images")],
-        &[("status", "nodeInfo")],
     ],
     ..KindHooks::NONE
 };

@@ -21,6 +21,7 @@ mod proxy;
 mod start;
 mod static_manifests;
 mod stored_forms;
+mod strictness;
 mod undecodable;
 
 use super::*;

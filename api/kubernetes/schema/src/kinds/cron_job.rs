@@ -17,6 +17,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     pod_template: Some("/spec/jobTemplate/spec/template/spec"),
     validate_spec,
     validate_create,
+    validate_skipped: meta::reserved_finalizers,
     validate_update,
     subresources: &[STATUS],
     status_inputs: Some(&[]),

@@ -25,6 +25,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     prepare_status,
     validate,
     revalidation: Revalidation::ContentOrAnnotations,
+    validate_skipped: options_annotation,
     validate_update,
     subresources: &[STATUS],
     warn_write: warn,
@@ -124,11 +125,7 @@ fn validate(object: &Value, errors: &mut Errors) {
         None => {}
     }
     source(spec, text(child(object, "metadata"), "name"), &path, errors);
-    let takes_options = |kind: &&str| !WITHOUT_OPTIONS.contains(kind) && spec.get(*kind).is_some();
-    if object["metadata"]["annotations"].get(OPTIONS_ANNOTATION).is_some() && !TYPES.iter().any(takes_options) {
-        let path = Path::ROOT.field("metadata.annotations");
-        errors.forbidden(&path.field(OPTIONS_ANNOTATION), "may not specify mount options for this volume type");
-    }
+    options_annotation(object, errors);
     // Recycling deletes all files of the volume.
     let host = text(child(spec, "hostPath"), "path");
     if spec[RECLAIM] == "Recycle" && host.starts_with('/') && host.split('/').all(|part| matches!(part, "" | ".")) {
@@ -142,6 +139,16 @@ fn validate(object: &Value, errors: &mut Errors) {
         Some(_) => named(spec, ATTRIBUTES, format::dns_subdomain, &path, errors),
     }
     required(spec, "csi", "has to be specified when using volumeAttributesClassName", &path, errors);
+}
+
+/// The annotation that came before `spec.mountOptions`.
+fn options_annotation(object: &Value, errors: &mut Errors) {
+    let spec = child(object, "spec");
+    let takes_options = |kind: &&str| !WITHOUT_OPTIONS.contains(kind) && spec.get(*kind).is_some();
+    if object["metadata"]["annotations"].get(OPTIONS_ANNOTATION).is_some() && !TYPES.iter().any(takes_options) {
+        let path = Path::ROOT.field("metadata.annotations");
+        errors.forbidden(&path.field(OPTIONS_ANNOTATION), "may not specify mount options for this volume type");
+    }
 }
 
 fn capacity(capacity: &Value, path: &Path<'_>, errors: &mut Errors) {

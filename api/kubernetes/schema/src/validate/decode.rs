@@ -297,11 +297,36 @@ impl<'a> Decoder<'a> {
         // An empty `policyTypes` gets a default.
         self.findings.has_empty_collection |=
             (value.is_array() || value.is_object()) && ty.name != "ObjectMeta" && field.name != "policyTypes";
-        let stays = zero_counts(ty, field);
+        let stays = zero_counts(ty, field) || self.refuses_empty(value, ty, path);
         if stays && value.is_null() {
             *value = ZERO_TIME.into();
         }
         Ok(stays)
+    }
+
+    /// Whether an empty list or map is in a field that may not be set at all. It stays, so that the rules refuse it.
+    fn refuses_empty(&self, value: &Value, ty: &Type, path: &Path<'_>) -> bool {
+        const OF_EPHEMERAL_CONTAINER: [&str; 6] = [
+            "ports",
+            "resizePolicy",
+            "resources.claims",
+            "resources.limits",
+            "resources.requests",
+            "restartPolicyRules",
+        ];
+        match ty.name {
+            "ObjectMeta" if value.is_array() => {
+                let path = path.go();
+                path.contains(".volumeClaimTemplate.metadata.")
+                    || self.root.name == "ResourceClaimTemplate" && path.starts_with("spec.metadata.")
+            }
+            "EphemeralContainer" | "ResourceRequirements" if value.is_array() || value.is_object() => {
+                let path = path.go();
+                path.strip_prefix("spec.ephemeralContainers.")
+                    .is_some_and(|name| OF_EPHEMERAL_CONTAINER.contains(&name))
+            }
+            _ => false,
+        }
     }
 
     fn canonical_time(

@@ -49,9 +49,21 @@ fn contents(object: &Value, strategy: &Strategy, errors: &mut Errors) {
 
 /// Checks an object that is to replace `old`: its own rules, and what may not change.
 ///
-/// For an update of `/status` the caller has restored `spec` from the old object. Unchanged parts are not validated
-/// again, and an error that `old` has may stay.
+/// Unchanged parts are not validated again, and an error may stay if only an earlier release or version can have
+/// stored it.
 pub fn update(object: &Value, old: &Value, ty: &'static Type) -> Vec<FieldError> {
+    let found = changes(object, old, ty);
+    // The finalizers of a deleted object must be removable.
+    if !found.is_empty() || child(old, "metadata").get("deletionTimestamp").is_some() {
+        return found;
+    }
+    let mut errors = Errors::default();
+    (strategy_of(ty).validate_skipped)(object, &mut errors);
+    wording::adapt(ty.name, errors.0)
+}
+
+/// The errors that an update adds. For a subresource, the caller has restored the rest from the old object.
+fn changes(object: &Value, old: &Value, ty: &'static Type) -> Vec<FieldError> {
     let strategy = strategy_of(ty);
     let mut errors = Errors::default();
     meta::of_update(object, old, &mut errors);
@@ -90,8 +102,8 @@ fn has_changed(object: &Value, old: &Value, ty: &Type, strategy: &Strategy) -> b
 
 /// [`update`] for an object that was written through a subresource. A status also needs [`status`].
 pub fn subresource(object: &Value, old: &Value, ty: &'static Type, written: Subresource) -> Vec<FieldError> {
-    let Some(rules) = strategy_of(ty).subresource(written) else { return update(object, old, ty) };
-    let mut found = if rules.validates_as_update { update(object, old, ty) } else { Vec::new() };
+    let Some(rules) = strategy_of(ty).subresource(written) else { return changes(object, old, ty) };
+    let mut found = if rules.validates_as_update { changes(object, old, ty) } else { Vec::new() };
     let mut errors = Errors::default();
     (rules.validate)(object, old, &mut errors);
     found.extend(wording::adapt(ty.name, errors.0));

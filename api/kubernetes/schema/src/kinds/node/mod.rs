@@ -22,6 +22,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
     validate: validate::node,
     validate_create: validate::swap,
     revalidation: Revalidation::Always,
+    validate_skipped: validate::swap,
     validate_update: validate::update,
     warn_write: warn,
     table: table::TABLE,

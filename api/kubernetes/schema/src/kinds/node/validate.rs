@@ -126,7 +126,7 @@ fn declared_features(features: &[Value], path: &Path<'_>, errors: &mut Errors) {
     }
 }
 
-/// The swap space of a new node. Upstream reports it below `metadata`.
+/// The swap space of a node. Upstream reports it below `metadata`.
 pub(super) fn swap(node: &Value, errors: &mut Errors) {
     let path = Path::ROOT.field("metadata.nodeSwapStatus");
     at_least(&node["status"]["nodeInfo"]["swap"], "capacity", 1, "must be greater than zero", &path, errors);

@@ -71,7 +71,14 @@ pub async fn apply(request: &ApiRequest<'_>) -> Answer {
 /// 400 if it is malformed, or has duplicate fields under strict validation.
 pub(crate) fn configuration(request: &ApiRequest<'_>) -> ApiResult<Value> {
     let (config, duplicates) = validate::parse_strict_yaml(request.body).map_err(|error| {
-        let step = if versions::since(37) { "encoding patch" } else { "decoding YAML: error converting YAML to JSON" };
+        let step = match versions::since(37) {
+            // JSON needs no encoding, and is then read as YAML.
+            true if request.body.starts_with(b"{") && validate::parse_strict(request.body).is_ok() => {
+                "decoding patch: error converting YAML to JSON"
+            }
+            true => "encoding patch",
+            false => "decoding YAML: error converting YAML to JSON",
+        };
         StatusError::bad_request(format!("error {step}: {error}"))
     })?;
     match FieldValidation::of(request) {

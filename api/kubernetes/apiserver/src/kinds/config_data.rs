@@ -1,34 +1,42 @@
-//! ConfigMap and Secret: in an immutable one, an empty map in place of an absent one counts as a change.
+//! ConfigMap and Secret: in an immutable one, an empty map of bytes in place of an absent one counts as a change.
+
+use std::sync::atomic::Ordering;
 
 use serde_json::{Map, Value};
 
-use crate::registry::strategy;
+use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
 use crate::validate::{Errors, Path};
 
-/// Remembers the empty maps of a written object, before decoding drops them. Does nothing for other kinds.
-pub fn note_empty_data(request: &ApiRequest<'_>, written: &Value) {
-    let resource = request.resource();
-    let names: &[&'static str] = match (resource.group.as_str(), resource.plural.as_str()) {
-        ("", "configmaps") => &["data", "binaryData"],
-        ("", "secrets") => &["data"],
-        _ => return,
-    };
-    let is_empty = |name: &&str| written[*name].as_object().is_some_and(Map::is_empty);
-    *request.notes.empty_data.lock() = names.iter().copied().filter(is_empty).collect();
+/// The field with that map. kube-apiserver gives `data` of a ConfigMap an empty default, so that one is never absent.
+fn bytes_field(resource: &Resource) -> Option<&'static str> {
+    match (resource.group.as_str(), resource.plural.as_str()) {
+        ("", "configmaps") => Some("binaryData"),
+        ("", "secrets") => Some("data"),
+        _ => None,
+    }
 }
 
-/// Checks the maps of [`note_empty_data`] in an update that is otherwise valid.
+/// Remembers whether the map of a written object is empty, before decoding drops it. Does nothing for other kinds.
+pub fn note_empty_data(request: &ApiRequest<'_>, written: &Value) {
+    if let Some(name) = bytes_field(request.resource()) {
+        let is_empty = written[name].as_object().is_some_and(Map::is_empty);
+        request.notes.has_empty_data.store(is_empty, Ordering::Relaxed);
+    }
+}
+
+/// Checks the map of [`note_empty_data`] in an update that is otherwise valid.
 ///
 /// # Errors
-/// 422 if the stored object is immutable and lacks one of them.
+/// 422 if it is empty, and the stored object is immutable and lacks it.
 pub fn check_empty_data(request: &ApiRequest<'_>, new: &Value, old: &Value) -> ApiResult<()> {
-    if old["immutable"] != true {
-        return Ok(());
-    }
     let mut errors = Errors::default();
-    for name in request.notes.empty_data.lock().iter().filter(|name| old.get(**name).is_none()) {
+    if request.notes.has_empty_data.load(Ordering::Relaxed)
+        && let Some(name) = bytes_field(request.resource())
+        && old["immutable"] == true
+        && old.get(name).is_none()
+    {
         errors.forbidden(&Path::ROOT.field(name), "field is immutable when `immutable` is set");
     }
     strategy::reject_invalid(request.resource(), new, &errors.0)

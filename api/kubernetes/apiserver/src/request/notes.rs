@@ -25,8 +25,8 @@ pub struct Notes {
     annotations: Mutex<Vec<(String, String)>>,
     /// Whether decoding has dropped an empty list or map from the written object.
     pub(crate) has_empty_collection: AtomicBool,
-    /// The maps that a written ConfigMap or Secret has without entries.
-    pub(crate) empty_data: Mutex<Vec<&'static str>>,
+    /// Whether that was the map of bytes of a ConfigMap or Secret.
+    pub(crate) has_empty_data: AtomicBool,
     /// Whether the request needs a conversion webhook that is skipped, because its pods are simulated.
     pub(crate) skips_conversion: AtomicBool,
 }

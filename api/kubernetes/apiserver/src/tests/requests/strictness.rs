@@ -46,9 +46,7 @@ async fn an_update_may_not_keep_an_error_that_a_status_has_let_in() {
 #[tokio::test]
 async fn an_empty_map_is_a_change_of_an_immutable_object() {
     let cluster = Cluster::new().await;
-    for (collection, kind, name) in
-        [(MAPS, "ConfigMap", "data"), (MAPS, "ConfigMap", "binaryData"), (SECRETS, "Secret", "data")]
-    {
+    for (collection, kind, name) in [(MAPS, "ConfigMap", "binaryData"), (SECRETS, "Secret", "data")] {
         let path = format!("{collection}/a");
         let mut object = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "a"}, name: {}});
         cluster.post(collection, object.clone()).await.ok();
@@ -58,7 +56,8 @@ async fn an_empty_map_is_a_change_of_an_immutable_object() {
         let error = format!("{kind} \"a\" is invalid: {name}: Forbidden: field is immutable when `immutable` is set");
         cluster.put(&path, object).await.fails(422, &error);
         cluster.merge(&path, json!({name: {}})).await.fails(422, &error);
-        cluster.merge(&path, json!({"metadata": {"labels": {"a": "b"}}, "stringData": {}})).await.ok();
+        let other = if kind == "Secret" { "stringData" } else { "data" };
+        cluster.merge(&path, json!({"metadata": {"labels": {"a": "b"}}, other: {}})).await.ok();
         cluster.delete(&path, json!({})).await.ok();
     }
 }
@@ -88,4 +87,13 @@ async fn a_field_that_may_not_be_set_may_not_be_empty_either() {
     debug("ports", json!([])).await.fails_with(422, "ports: Forbidden: cannot be set");
     debug("resources", json!({"limits": {}})).await.fails_with(422, "resources: Forbidden: cannot be set");
     debug("env", json!([])).await.ok();
+}
+
+#[tokio::test]
+async fn an_apply_in_json_may_not_escape_a_slash() {
+    let cluster = Cluster::new().await;
+    let body = r#"{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {"a": "b\/c"}}"#;
+    let refused = cluster.send(Method::PATCH, &format!("{MAPS}/a?fieldManager=m"), APPLY, body).await;
+    refused.fails(400, "error decoding patch: error converting YAML to JSON: yaml: found unknown escape character");
+    assert_eq!(cluster.send(Method::POST, MAPS, "application/json", body).await.ok()["data"]["a"], "b/c");
 }

@@ -343,8 +343,18 @@ impl StatefulSets {
             return Ok(());
         }
         self.expectations.expect(key, plan.create.len(), plan.delete.iter().map(|pod| pod.metadata.uid.clone()));
-        let (created, outcome) =
-            slow_start(plan.create.len(), 1, async |at| self.create(set, revisions, plan.create[at]).await).await;
+        let mut created = 0;
+        let mut outcome = Ok(());
+        let batch_of = |pod: &NewPod| plan::batch_of(pod.ordinal - set.spec.ordinals.start);
+        let batches: Vec<&[NewPod]> = plan.create.chunk_by(|one, next| batch_of(one) == batch_of(next)).collect();
+        for batch in batches {
+            let (count, result) =
+                slow_start(batch.len(), batch.len(), async |at| self.create(set, revisions, batch[at]).await).await;
+            (created, outcome) = (created + count, result);
+            if outcome.is_err() {
+                break;
+            }
+        }
         self.expectations.created(key, plan.create.len() - created);
         // While a pod cannot be created, neither an update nor a scale-down takes running ones away.
         let (doomed, spared): (Vec<_>, Vec<_>) =

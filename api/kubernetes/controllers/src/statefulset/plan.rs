@@ -58,6 +58,17 @@ pub(super) fn plan(
     plan
 }
 
+/// Returns the number of the batch in which the pod at a position is created. As in Kubernetes, the batches of 1, 2, 4
+/// and up to [`BURST`] include the pods that exist, so a pod that is refused holds up only the later batches.
+pub(super) fn batch_of(position: i64) -> usize {
+    const DOUBLING_BATCHES: usize = BURST.ilog2() as usize + 1;
+    let position = usize::try_from(position).unwrap_or(0);
+    match position.checked_sub((1 << DOUBLING_BATCHES) - 1) {
+        Some(beyond) => DOUBLING_BATCHES + beyond / BURST,
+        None => (position + 1).ilog2() as usize,
+    }
+}
+
 /// Returns the value of the revision label of a pod.
 pub(super) fn revision_of(pod: &Pod) -> &str {
     pod.labels.get(REVISION_LABEL).map_or("", String::as_str)

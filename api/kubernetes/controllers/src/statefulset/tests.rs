@@ -242,3 +242,9 @@ fn without_its_gate_pods_are_replaced_one_at_a_time_whatever_max_unavailable_say
     model.settle();
     assert!(model.names().iter().all(|name| name.ends_with("v2")), "{:?}", model.names());
 }
+
+#[test]
+fn batches_double_over_all_positions() {
+    let positions = [0, 1, 2, 3, 6, 7, 510, 511, 1010, 1011];
+    assert_eq!(positions.map(super::plan::batch_of), [0, 1, 1, 2, 2, 3, 8, 9, 9, 10]);
+}

@@ -243,3 +243,15 @@ async fn a_default_that_a_release_adds_restarts_no_pod() {
     assert_eq!(uids(after.list(&Gvr::PODS).await), pods);
     assert_eq!(after.list(&Gvr::REPLICA_SETS).await.len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_taken_name_does_not_hold_up_its_batch_of_a_parallel_stateful_set() {
+    let cluster = Cluster::start(0).await;
+    cluster.create(&Gvr::PODS, json!({"metadata": {"name": "web-1"}, "spec": template("v1")["spec"]})).await;
+    let mut set = deployment(1);
+    set["spec"]["podManagementPolicy"] = json!("Parallel");
+    cluster.create(&Gvr::STATEFUL_SETS, set).await;
+    cluster.until(&Gvr::STATEFUL_SETS, "web", |set| set["status"]["replicas"] == 1).await;
+    cluster.patch(&Gvr::STATEFUL_SETS, "web", json!({"spec": {"replicas": 3}})).await;
+    cluster.until(&Gvr::PODS, "web-2", Value::is_object).await;
+}

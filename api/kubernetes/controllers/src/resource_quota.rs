@@ -260,6 +260,14 @@ impl Controller for ResourceQuotas {
                 "metadata": {"uid": metadata.uid(), "resourceVersion": metadata.resource_version()}, "status": status,
             });
             self.context.api(&Gvr::RESOURCE_QUOTAS).patch_status(&known.metadata, &patch).await?;
+        } else if failures.is_empty() {
+            // The replacement of a pod may have been charged since the read, on top of the pod that has ended.
+            let quotas = self.context.manager_api(&Gvr::RESOURCE_QUOTAS);
+            let latest = quotas.get_live::<core::ResourceQuota>(namespace, name).await?;
+            if latest.is_some_and(|latest| latest.metadata().resource_version() != quota.metadata().resource_version())
+            {
+                return Ok(Some(INTERVAL));
+            }
         }
         // Zero turns the counts without a change off.
         let resync = Some(self.context.config.resource_quota_sync_period).filter(|period| !period.is_zero());

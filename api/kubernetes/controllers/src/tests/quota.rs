@@ -52,3 +52,20 @@ async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
     cluster.delete(&Gvr::RESOURCE_CLAIMS, "direct", json!({})).await;
     cluster.until(&Gvr::RESOURCE_QUOTAS, "gpus", |quota| quota["status"]["used"][GPUS] == "2").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pod_that_is_replaced_at_once_is_counted_once() {
+    let cluster = Cluster::start(0).await;
+    let quota = json!({"metadata": {"name": "limits"}, "spec": {"hard": {"pods": "9"}}});
+    cluster.create(&Gvr::RESOURCE_QUOTAS, quota).await;
+    cluster.until(&Gvr::RESOURCE_QUOTAS, "limits", |quota| quota["status"]["used"]["pods"] == "0").await;
+    cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
+
+    let mut pods = cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1).await;
+    for _ in 0..3 {
+        let name = pods[0]["metadata"]["name"].as_str().unwrap().to_owned();
+        cluster.delete(&Gvr::PODS, &name, json!({})).await;
+        pods = cluster.until_list(&Gvr::PODS, |pods| pods.len() == 1 && pods[0]["metadata"]["name"] != *name).await;
+        cluster.until(&Gvr::RESOURCE_QUOTAS, "limits", |quota| quota["status"]["used"]["pods"] == "1").await;
+    }
+}

@@ -142,6 +142,7 @@ pub async fn evict(client: &Client, eviction: &Eviction) -> Result<(), ApiError>
         "status": "True",
         "reason": PREEMPTED,
         "message": eviction.condition_message(),
+        "observedGeneration": eviction.victim.generation,
         "lastTransitionTime": timestamp::now(),
     });
     match patch_status(client, &eviction.victim, json!({"conditions": [condition]})).await {
@@ -188,6 +189,7 @@ pub async fn report(client: &Client, report: &StatusReport) -> Result<(), ApiErr
         "status": "False",
         "reason": report.reason,
         "message": &*report.message,
+        "observedGeneration": report.view.generation,
     }));
     // The transition time changes with the status of the condition, not with its message.
     if report.view.condition.as_ref().is_none_or(|condition| &*condition.status != "False") {
@@ -227,7 +229,7 @@ mod tests {
     async fn reclaim(codes: &[u16]) -> (bool, Vec<(String, Value)>) {
         let answers: Vec<_> = codes.iter().map(|code| Some((*code, json!({"kind": "Status", "code": code})))).collect();
         let script = Arc::new(ScriptedApi::new(answers));
-        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}});
+        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "generation": 2}});
         let eviction = Eviction {
             id: PodId(1),
             victim: Arc::new(serde_json::from_str(&pod.to_string()).unwrap()),
@@ -249,6 +251,7 @@ mod tests {
         for code in [200, 403] {
             let (is_evicted, asked) = reclaim(&[200, code, 200]).await;
             assert!(is_evicted);
+            assert_eq!(asked[0].1["status"]["conditions"][0]["observedGeneration"], 2);
             assert_eq!(asked[1].1["metadata"]["$deleteFromPrimitiveList/finalizers"], json!([JOB_TRACKING]));
             assert_eq!(asked[2].0, "DELETE /api/v1/namespaces/d/pods/p");
         }

@@ -50,6 +50,8 @@ pub struct Condition {
 #[derive(Clone, Debug)]
 pub struct PodView {
     meta: ObjectMeta,
+    /// `metadata.generation`, for the conditions that the scheduler writes.
+    pub(crate) generation: Option<i64>,
     /// Empty if the pod is not bound.
     pub node_name: Arc<str>,
     pub scheduler_name: Arc<str>,
@@ -138,8 +140,9 @@ impl PodView {
         {
             return None;
         }
+        let generation = meta.generation;
         let meta = ObjectMeta { generation: None, deletion_grace_period_seconds: None, ..meta };
-        let mut view = PodView { meta, node_name: pod.node_name.into(), ..PodView::clone(&sibling) };
+        let mut view = PodView { meta, generation, node_name: pod.node_name.into(), ..PodView::clone(&sibling) };
         view.set_status(&status);
         Some(view)
     }
@@ -294,6 +297,7 @@ impl From<raw::Pod<'_>> for PodView {
         let has_foreign_group = group.as_ref().is_some_and(|group| group.key.api != GroupApi::Kai);
         let mut view = PodView {
             meta: meta(&pod.metadata),
+            generation: pod.metadata.generation,
             node_name: pod.spec.node_name.as_str().into(),
             scheduler_name: pod.spec.scheduler_name.as_str().into(),
             ended: false,

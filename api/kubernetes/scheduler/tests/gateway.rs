@@ -369,7 +369,8 @@ async fn nodes_come_and_go() {
     let running = world.start();
     world.pod("early", 100, json!({})).await;
     let none = "no nodes available to schedule pods";
-    world.until("told", |pods| condition_message(&pods["early"]) == none).await;
+    let pods = world.until("told", |pods| condition_message(&pods["early"]) == none).await;
+    assert_eq!(pods["early"]["status"]["conditions"][0]["observedGeneration"], 1);
     world.node("a", 1_000, json!({})).await;
     world.until("the first node", |pods| node_of(&pods["early"]) == "a").await;
     world.client.delete(&Gvr::NODES, "", "a", &json!({})).await.unwrap();

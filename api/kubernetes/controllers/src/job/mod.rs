@@ -233,6 +233,10 @@ impl Jobs {
         if !self.context.features.suspension_clears_start && plan.status.start_time.is_none() {
             plan.status.start_time.clone_from(&job.status.start_time);
         }
+        if job.metadata.is_terminating() {
+            // Nothing is counted any more, so a refused status must not hold up the deletion.
+            self.release_all(&std::mem::take(&mut plan.release)).await?;
+        }
         // Finished pods keep their finalizers until a status counts them, so others can start without one. Only the
         // failure of a Job must be stored first, since its reason can vanish with the pods.
         let needs_status = self.is_outdated(key, job) || !plan.kill.is_empty();

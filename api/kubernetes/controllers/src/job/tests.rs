@@ -435,3 +435,15 @@ fn a_completed_index_is_not_failed() {
     let status = plan(&job, &[], &mut Backoff::new(&Config::default()), true, 1_000_000).status;
     assert_eq!(status.failed_indexes.as_deref(), Some("2"));
 }
+
+#[test]
+fn a_job_that_is_being_deleted_still_shows_its_pods() {
+    let mut model = Model::new(json!({"parallelism": 2, "completions": 2}));
+    model.settle();
+    model.job.metadata.deletion_timestamp = Some(rfc3339(model.now));
+    model.pods[0].deleted = model.now;
+    model.run();
+    assert_eq!((model.job.status.active, model.job.status.terminating), (1, Some(1)));
+    model.settle();
+    assert_eq!((model.job.status.active, model.job.status.terminating, model.made), (1, Some(0), 2));
+}

@@ -128,6 +128,9 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: &mut Backoff, may_writ
     if job.metadata.is_terminating() || is_finished(job) {
         // All pods lose their finalizers.
         planner.plan.release = pods.iter().filter(|pod| is_tracked(pod)).cloned().collect();
+        if !is_finished(job) {
+            planner.count_pods();
+        }
         return planner.plan;
     }
     let has_ended = |pod: &&Arc<Pod>| is_tracked(pod) && (pod.phase == Phase::Succeeded || planner.is_failed(pod));
@@ -430,10 +433,16 @@ impl Planner<'_> {
         self.plan.recheck = Some(self.plan.recheck.map_or(after, |known| known.min(after)));
     }
 
-    fn finish(mut self) -> Plan {
+    /// Sets the numbers of the pods that have not finished.
+    fn count_pods(&mut self) {
         let active = self.active();
         let count = |pods: usize| i64::try_from(pods).unwrap_or(i64::MAX);
-        let terminating = self.terminating();
+        self.plan.status.active = count(active.len());
+        self.plan.status.ready = Some(count(active.iter().filter(|pod| pod.ready).count()));
+        self.plan.status.terminating = Some(self.terminating());
+    }
+
+    fn finish(mut self) -> Plan {
         let all_counted =
             self.uncounted == Uncounted::default() && self.plan.release.is_empty() && self.unreplaced.is_empty();
         if is_indexed(self.job) {
@@ -442,10 +451,8 @@ impl Planner<'_> {
             let has_limit = self.job.spec.backoff_limit_per_index.is_some();
             self.plan.status.failed_indexes = has_limit.then(|| indexes::format(&self.failed_indexes));
         }
-        self.plan.status.active = count(active.len());
-        self.plan.status.ready = Some(count(active.iter().filter(|pod| pod.ready).count()));
-        self.plan.status.terminating = Some(terminating);
-        if active.is_empty() && terminating == 0 && all_counted {
+        self.count_pods();
+        if self.plan.status.active == 0 && self.plan.status.terminating == Some(0) && all_counted {
             self.conclude();
         }
         self.plan.status.uncounted_terminated_pods = Some(self.uncounted);

@@ -278,6 +278,7 @@ impl StatefulSets {
         for pod in pods {
             let Some(ordinal) = set.ordinal(&pod.metadata.name) else { continue };
             let condemned = (!range.contains(&ordinal)).then_some(&pod.metadata);
+            let mut is_updated = false;
             for (_, claim) in claims::claims(set, ordinal) {
                 let name = claim.metadata().name();
                 let Some(found) = self.context.volume_claims.get(&join(&meta.namespace, name)) else { continue };
@@ -291,6 +292,10 @@ impl StatefulSets {
                 if let failed @ Err(_) = self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await {
                     return self.report(set, UPDATE, &pod.metadata.name, failed);
                 }
+                is_updated = true;
+            }
+            if is_updated && condemned.is_none() {
+                self.report(set, UPDATE, &pod.metadata.name, Ok(()))?;
             }
         }
         Ok(())

@@ -255,3 +255,15 @@ async fn a_taken_name_does_not_hold_up_its_batch_of_a_parallel_stateful_set() {
     cluster.patch(&Gvr::STATEFUL_SETS, "web", json!({"spec": {"replicas": 3}})).await;
     cluster.until(&Gvr::PODS, "web-2", Value::is_object).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_retention_policy_is_reported_as_an_update_of_the_pod() {
+    let cluster = Cluster::start(0).await;
+    let mut set = deployment(1);
+    set["spec"]["volumeClaimTemplates"] = json!([storage::claim("data", "")]);
+    cluster.create(&Gvr::STATEFUL_SETS, set).await;
+    cluster.until(&Gvr::PODS, "web-0", Value::is_object).await;
+    let policy = json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"}}});
+    cluster.patch(&Gvr::STATEFUL_SETS, "web", policy).await;
+    cluster.until_list(&Gvr::EVENTS, |events| events.iter().any(|event| event["reason"] == "SuccessfulUpdate")).await;
+}

@@ -230,7 +230,9 @@ async fn a_budget_reads_the_scale_of_a_custom_controller_with_a_built_in_name() 
 
     let mut outdated = owner;
     outdated["apiVersion"] = json!("example.com/v1beta1");
-    cluster.patch(&Gvr::PODS, "db-0", owned_by("db-0", &outdated)).await;
+    for name in ["db-0", "db-1", "db-2"] {
+        cluster.patch(&Gvr::PODS, name, owned_by(name, &outdated)).await;
+    }
     let fails = |found: &Value| found["status"]["conditions"].to_string().contains("no matches for kind");
     cluster.until(&Gvr::DISRUPTION_BUDGETS, "db", fails).await;
 }

@@ -229,6 +229,8 @@ async fn members_come_and_go() {
     eventually("the learner follows", || three.reader().revision() == two.reader().revision()).await;
     let promote = async || cluster.node(2).change_members(Change::Promote { id: 3 }).await;
     insist("the leader hears that the learner follows", Error::LearnerNotReady, promote).await.unwrap();
+    // The other two are a majority, and can commit the promotion without it.
+    eventually("the learner hears of its promotion", || !three.is_learner()).await;
     write(&three, "third", "3").await;
     let moved = Change::Update { id: 3, peer_urls: vec![url(3), "http://elsewhere:1".into()] };
     cluster.node(1).change_members(moved).await.unwrap();

@@ -156,13 +156,29 @@ impl Reconfigurator {
             self.publish(until).await?;
         }
         loop {
+            let is_committed = self.has_committed_members();
             // Checked on each attempt: the member may have been removed meanwhile, and must not return.
-            match self.write(self.plan(change)?).await? {
+            let written = match self.plan(change) {
+                // A client takes these as the success of its earlier attempt, which a new leader could still undo.
+                Err(Error::NoMember | Error::MemberExists | Error::PeerUrlExists | Error::NotALearner)
+                    if !is_committed =>
+                {
+                    None
+                }
+                plan => self.write(plan?).await?,
+            };
+            match written {
                 Some(index) => return Ok(index),
                 None if Instant::now() < until => tokio::time::sleep(PAUSE).await,
                 None => return Err(Error::Timeout),
             }
         }
+    }
+
+    fn has_committed_members(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let now = metrics.borrow_watched();
+        now.committed_membership_config.log_id() == now.membership_config.log_id()
     }
 
     /// Publishes the name and client URLs of a leader that was alone until now. The new member relies on them to know

@@ -254,6 +254,27 @@ async fn members_come_and_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_not_called_unknown_before_its_removal_is_committed() {
+    // The leader stays without its quorum.
+    let patient =
+        |config| Config { election: Duration::from_secs(60), request_timeout: Duration::from_secs(3), ..config };
+    let mut cluster = Cluster::found(&[1], patient).await;
+    let leader = cluster.node(1);
+    for (id, learner) in [(3, true), (2, false)] {
+        leader.change_members(Change::Add { id, peer_urls: vec![url(id)], learner }).await.unwrap();
+    }
+    cluster.start(2).await.unwrap().joined().await.unwrap();
+    eventually("the second member votes", || leader.voters().len() == 2).await;
+    cluster.stop(2).await.unwrap();
+
+    for _ in 0..2 {
+        assert_eq!(leader.change_members(Change::Remove { id: 3 }).await, Err(Error::Timeout));
+    }
+    drop(leader);
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_ends_although_the_leader_is_gone_right_after_the_removal() {
     // No call times out, and the leader stays.
     let mut cluster = Cluster::found(&[1], |config| Config { election: Duration::from_secs(60), ..config }).await;

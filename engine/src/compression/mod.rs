@@ -24,7 +24,7 @@ pub(crate) use self::block::Encoding;
 pub(crate) use self::block::{Block, StoredValue};
 pub(crate) use self::cache::DictionaryCache;
 pub use self::compressor::Compressor;
-pub use self::record::{Expander, ValueTable};
+pub use self::record::{Expander, Substitutes, ValueTable};
 
 /// Larger values are not compressed. This bounds what a damaged length can make the decoder allocate.
 const MAX_VALUE_BYTES: usize = 16 << 20;

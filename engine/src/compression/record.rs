@@ -6,8 +6,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rustc_hash::FxHashMap;
 
-use super::{Compression, Compressor, DecodeError, DictionaryCache, StoredValue};
+use super::{Block, Compression, Compressor, DecodeError, DictionaryCache, StoredValue};
 
 /// Other records begin with their version, which is lower than the first of these bytes.
 const MAGIC: &[u8] = b"\x03klz1";
@@ -97,11 +98,34 @@ impl Compressor {
     }
 }
 
+/// Values from another member that can stand in for damaged dictionaries, by their length and checksum.
+#[derive(Debug, Default)]
+pub struct Substitutes(FxHashMap<(u32, u32), Bytes>);
+
+impl FromIterator<Bytes> for Substitutes {
+    fn from_iter<I: IntoIterator<Item = Bytes>>(values: I) -> Substitutes {
+        let keyed = values.into_iter().map(|value| (content_key(Block::plain(&value, 0)), value));
+        Substitutes(keyed.collect())
+    }
+}
+
+fn content_key(block: Block) -> (u32, u32) {
+    (block.length, block.checksum)
+}
+
 /// Restores records, and remembers their dictionaries for the next ones.
 #[derive(Default)]
-pub struct Expander(DictionaryCache<CACHE_BYTES>);
+pub struct Expander<'a> {
+    cache: DictionaryCache<CACHE_BYTES>,
+    substitutes: Option<&'a Substitutes>,
+}
 
-impl Expander {
+impl<'a> Expander<'a> {
+    /// Falls back on `substitutes` for damaged dictionaries. A wrong one fails the checksum of the restored value.
+    pub fn with_substitutes(substitutes: &'a Substitutes) -> Expander<'a> {
+        Expander { cache: DictionaryCache::default(), substitutes: Some(substitutes) }
+    }
+
     /// Returns the original form of the record that follows `offset` bytes of data in the file with this number. `read`
     /// returns the data of that file at an offset and with a length.
     ///
@@ -126,12 +150,14 @@ impl Expander {
             let stored = content.split_off(..value.block.stored_length as usize).ok_or(DecodeError)?;
             position = value.block.end();
 
-            let dictionary = match value.dictionary().map(|block| (block, self.0.get(file, block))) {
+            let dictionary = match value.dictionary().map(|block| (block, self.cache.get(file, block))) {
                 None => Bytes::new(),
                 Some((_, Some(cached))) => cached,
                 Some((block, None)) => {
                     let stored = read(block.offset, block.stored_length as usize)?;
-                    self.0.insert(file, block, block.expand_dictionary(&stored)?)
+                    let substitute = || self.substitutes?.0.get(&content_key(block)).cloned();
+                    let dictionary = block.expand_dictionary(&stored).or_else(|error| substitute().ok_or(error))?;
+                    self.cache.insert(file, block, dictionary)
                 }
             };
             value.block.expand(stored, &dictionary, &mut out)?;

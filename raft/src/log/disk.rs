@@ -5,7 +5,7 @@ use std::{io, ops::Range};
 use bytes::Bytes;
 use kelson_engine::backend::logged::LoggedEntry;
 
-use super::runs::Run;
+use super::runs::{Run, StoredEntry};
 
 /// Keys of small records next to the entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,8 +123,9 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// Records that nothing more is written, and refuses further writes.
     fn close(&self) {}
 
-    /// The intact entries of the files that a repair has set aside.
-    fn read_set_aside(&self) -> io::Result<Vec<Run>> {
+    /// The intact entries of the files that a repair has set aside. The values of `fetched` entries stand in for
+    /// damaged dictionaries.
+    fn read_set_aside(&self, _fetched: &[StoredEntry]) -> io::Result<Vec<Run>> {
         Ok(Vec::new())
     }
 

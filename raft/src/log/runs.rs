@@ -82,6 +82,11 @@ impl Chain {
         {}
     }
 
+    /// The entries so far, newest first.
+    pub(crate) fn found(&self) -> &[StoredEntry] {
+        &self.found
+    }
+
     /// The entries after the committed one, if none is missing.
     pub(crate) fn finish(mut self) -> Option<Run> {
         let is_whole =

@@ -162,9 +162,26 @@ impl Abstention {
         }
         let mut set_aside = self.set_aside.lock();
         if set_aside.is_none() && self.lost().is_some() {
-            *set_aside = Some(self.disk.read_set_aside()?.into());
+            *set_aside = Some(self.disk.read_set_aside(&[])?.into());
         }
         Ok(set_aside.as_deref().and_then(find).unwrap_or_default())
+    }
+
+    /// The index of the first entry that [`Abstention::entries`] has found in the damaged files.
+    pub(super) fn first_set_aside(&self) -> Option<u64> {
+        self.set_aside.lock().as_deref()?.iter().filter_map(|run| Some(run.first()?.id.index)).min()
+    }
+
+    /// Reads the damaged files again, with the dictionaries in `fetched`. Returns whether that gave more entries.
+    pub(super) fn decode_with(&self, fetched: &[StoredEntry]) -> io::Result<bool> {
+        let count = |runs: &[Run]| runs.iter().map(Vec::len).sum::<usize>();
+        let runs = self.disk.read_set_aside(fetched)?;
+        let mut set_aside = self.set_aside.lock();
+        let has_more = set_aside.as_deref().is_some_and(|known| count(&runs) > count(known));
+        if has_more {
+            *set_aside = Some(runs.into());
+        }
+        Ok(has_more)
     }
 
     /// Keeps the entries from the state up to the lost one for [`Abstention::restore_entries`].

@@ -162,6 +162,9 @@ impl StateRepair {
             round.keep_states_with(wanted.index);
             let source =
                 sources.choose(round, Requirement { applied: None, committed: history::committed(&handles.raft) });
+            if source.is_err() && self.recover_dictionaries(sources, chain.first_index(), lost).await {
+                return Ok(false);
+            }
             let source =
                 source.map_err(|_| format!("no member that answers has log entry {}{silent}", wanted.index))?;
             check_room(&self.path, handles.reader.size_bytes())?;
@@ -171,6 +174,28 @@ impl StateRepair {
         tracing::info!("the other members have supplied the lost log entries");
         handles.abstention.keep_recovered(entries);
         Ok(true)
+    }
+
+    /// Each member chooses its own dictionaries, so an entry can be intact on all of them and depend on a different
+    /// damaged one on each. This fetches the entries up to `lost` that only others have, and returns whether their
+    /// values make more of this member's entries readable.
+    async fn recover_dictionaries(&self, sources: &mut Sources, first_unapplied: u64, lost: LogId) -> bool {
+        let abstention = self.server.handles.abstention.clone();
+        // The dictionary can be in an entry that the state has, also in one before the first intact entry.
+        let first = first_unapplied.min(abstention.first_set_aside().unwrap_or(u64::MAX)).saturating_sub(1);
+        let mut round = sources.ask().await;
+        let mut fetched = Vec::new();
+        let mut oldest = lost;
+        while oldest.index > first {
+            let wanted = LogId::new(oldest.leader_id, oldest.index - 1);
+            let mut piece = Chain::new(None, wanted);
+            let own = abstention.entries(first, wanted).await.unwrap_or_default();
+            if !piece.extend(&own) && round.extend(&mut piece).await {
+                fetched.extend_from_slice(piece.found());
+            }
+            oldest = piece.found().last().map_or(wanted, |entry| entry.id);
+        }
+        !fetched.is_empty() && matches!(blocking(move || abstention.decode_with(&fetched)).await, Ok(Ok(true)))
     }
 
     /// Turns a failure that the next start can repair into [`Error::Replaced`], after which callers reopen the node.

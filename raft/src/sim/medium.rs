@@ -191,6 +191,7 @@ impl Medium {
         let last = sectors.len().checked_sub(1)?;
         let (path, inode, number) = sectors[if matches!(place, Place::Any) { self.below(last + 1) } else { last }];
 
+        disk.ledger.has_damage = true;
         if matches!(harm, Harm::Zeros | Harm::Cut | Harm::Removed) {
             // Without its mark, the loss of the newest frames looks like a power failure before their writes.
             let mark = disk.find(&self.path().join("log-end")).ok()??;

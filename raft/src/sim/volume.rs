@@ -82,6 +82,8 @@ pub(super) struct Ledger {
     pub(super) purged: Option<LogId>,
     /// Set when the disk is replaced.
     pub(super) is_closed: bool,
+    /// Set by injected damage to the log. That also reaches later entries which use the sector as their dictionary.
+    pub(super) has_damage: bool,
 }
 
 impl Ledger {
@@ -89,6 +91,9 @@ impl Ledger {
         if !self.is_closed {
             let written = LogRemains::of_file(raw, at);
             self.entries.extend(written.runs.iter().flatten().map(|entry| entry.id));
+            if self.has_damage {
+                self.entries.extend(&written.undecodable);
+            }
             self.purged = self.purged.max(written.purged);
         }
     }

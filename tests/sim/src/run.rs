@@ -40,7 +40,7 @@ pub struct Outcome {
 /// Runs seeds on all cores, and returns their outcomes in order. Dropping the iterator ends the threads.
 pub fn run_all(seeds: Range<u64>, bug: Option<Bug>) -> impl Iterator<Item = (u64, Outcome)> {
     /// Most outcomes of a thread that wait for a slow seed of another one.
-    const AHEAD: usize = 2;
+    const AHEAD: usize = 32;
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let start = |first| {
         let (done, outcomes) = mpsc::sync_channel(AHEAD);

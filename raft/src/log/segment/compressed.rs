@@ -6,12 +6,16 @@ use bytes::Bytes;
 use kelson_engine::{
     Command,
     command::{Op, Txn},
-    compression::{Compression, CompressionSwitch, Compressor, Expander, ValueTable},
+    compression::{Compression, CompressionSwitch, Compressor, Expander, Substitutes, ValueTable},
 };
 use openraft::EntryPayload;
 
 use super::frame;
-use crate::{codec, log::disk::Record, proposal::batch::Batch};
+use crate::{
+    codec,
+    log::{disk::Record, runs::StoredEntry},
+    proposal::batch::Batch,
+};
 
 #[derive(Default)]
 pub(super) struct EntryCompressor {
@@ -36,23 +40,36 @@ impl EntryCompressor {
         if std::mem::replace(&mut self.file, file) != file {
             self.compressor = Compressor::default();
         }
-        let commands = commands(record)?;
-        let mut values = Values { payload: &record.payload, ranges: Vec::new() };
-        for encoded in Batch::encoded_commands(&commands).filter(|encoded| self.compressor.wants(compression, encoded))
-        {
-            match Command::decode(&commands.slice_ref(encoded)).ok()?.plain() {
-                Command::Put(put) => values.add(&put.value),
-                Command::Txn(txn) => values.add_all(txn),
-                _ => {}
-            }
-        }
-        if values.ranges.is_empty() {
+        let values = value_ranges(record, |command| self.compressor.wants(compression, command))?;
+        if values.is_empty() {
             return None;
         }
         let (stored, table) =
-            self.compressor.compress_record(compression, [&record.head, &record.payload], &values.ranges, at)?;
+            self.compressor.compress_record(compression, [&record.head, &record.payload], &values, at)?;
         Some((Record { head: stored, payload: Bytes::new() }, table))
     }
+}
+
+/// Where the payload has the values of the commands whose encoding `is_wanted`.
+fn value_ranges(record: &Record, mut is_wanted: impl FnMut(&[u8]) -> bool) -> Option<Vec<Range<usize>>> {
+    let commands = commands(record)?;
+    let mut values = Values { payload: &record.payload, ranges: Vec::new() };
+    for encoded in Batch::encoded_commands(&commands).filter(|encoded| is_wanted(encoded)) {
+        match Command::decode(&commands.slice_ref(encoded)).ok()?.plain() {
+            Command::Put(put) => values.add(&put.value),
+            Command::Txn(txn) => values.add_all(txn),
+            _ => {}
+        }
+    }
+    Some(values.ranges)
+}
+
+pub(super) fn substitutes(entries: &[StoredEntry]) -> Substitutes {
+    let values = entries.iter().flat_map(|entry| {
+        let ranges = value_ranges(&entry.record.clone().into(), |_| true).unwrap_or_default();
+        ranges.into_iter().map(|range| entry.record.slice(range))
+    });
+    values.collect()
 }
 
 /// The encoded commands of an entry, as a slice of its payload.
@@ -97,13 +114,19 @@ impl Values<'_> {
 pub(super) type ReadCopy<'a> = &'a dyn Fn(u64, usize) -> Option<Vec<u8>>;
 
 /// The original form of the record that follows `at` bytes of data in a file with the sectors `raw`. `None` if one of
-/// its dictionaries, which can be in any earlier frame of the file, is damaged and has no copy.
-pub(super) fn expand_in(raw: &[u8], copy: ReadCopy, at: u64, record: Bytes) -> Option<Bytes> {
+/// its dictionaries, which can be in any earlier frame of the file, is damaged and has no copy or substitute.
+pub(super) fn expand_in(
+    raw: &[u8],
+    copy: ReadCopy,
+    substitutes: &Substitutes,
+    at: u64,
+    record: Bytes,
+) -> Option<Bytes> {
     let read = |at: u64, length: usize| {
         frame::data(raw, at as usize, length).ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))
     };
     let read_copy = |at: u64, length: usize| copy(at, length).map_or_else(|| read(at, length), Ok);
-    let mut expander = Expander::default();
+    let mut expander = Expander::with_substitutes(substitutes);
     expander.expand(record.clone(), 0, at, &read).or_else(|_| expander.expand(record, 0, at, &read_copy)).ok()
 }
 
@@ -215,6 +238,29 @@ mod tests {
             disk.compact().unwrap();
             assert!(numbers_with(dir.path(), ".dict").unwrap().is_empty());
         }
+    }
+
+    #[test]
+    fn the_entry_of_another_member_stands_in_for_a_damaged_dictionary() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = open(dir.path());
+        for _ in 0..2 {
+            let filler = Bytes::from(vec![0; FIRST as usize]).into();
+            disk.write(&[LogChange::Put { index: 0, record: filler }], true).unwrap();
+        }
+        append(&disk, 1..6);
+        let last = disk.shared.read().index.place(5).unwrap();
+        let (dictionary, _) = last.values.dictionaries().next().unwrap();
+        let path = dir.path().join(spare::set_aside_name(last.file));
+        fs::rename(dir.path().join(spare::file_name(last.file)), &path).unwrap();
+        let sector = frame::offset(dictionary).next_multiple_of(SECTOR as u64);
+        spare::open(&path).unwrap().write_all_at(&[7; SECTOR], sector).unwrap();
+
+        let stored = |index| StoredEntry::decode(entry(index).to_bytes()).unwrap();
+        let has_last =
+            |fetched: [u64; 2]| disk.read_set_aside(&fetched.map(stored)).unwrap().concat().contains(&stored(5));
+        assert!(has_last([1, 2]));
+        assert!(!has_last([3, 4]), "similar values are not the dictionary");
     }
 
     #[test]

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use kelson_engine::backend::remedy::Cause;
+use kelson_engine::{backend::remedy::Cause, compression::Substitutes};
 use openraft::LogIdOptionExt;
 
 use super::{
@@ -68,11 +68,15 @@ pub(crate) struct LogRemains {
     set_aside_frames: u64,
     /// Whether `runs` lacks the entries before the last purged one.
     drops_purged: bool,
+    substitutes: Substitutes,
+    /// Entries of intact frames whose dictionary is damaged.
+    #[cfg(feature = "sim")]
+    pub(crate) undecodable: Vec<LogId>,
 }
 
 /// The intact entries of the files that a repair has set aside.
-pub(super) fn read_set_aside(dir: &Path) -> io::Result<Vec<Run>> {
-    Ok(LogRemains::of_set_aside(dir, true)?.runs)
+pub(super) fn read_set_aside(dir: &Path, fetched: &[StoredEntry]) -> io::Result<Vec<Run>> {
+    Ok(LogRemains::of_set_aside(dir, true, compressed::substitutes(fetched))?.runs)
 }
 
 impl LogRemains {
@@ -92,7 +96,7 @@ impl LogRemains {
         // Files that are set aside say nothing about the present promises. A later log can even have lower frame
         // numbers, if an earlier release has written it.
         let LogRemains { runs, purged, identity, committed, frames: set_aside_frames, .. } =
-            LogRemains::of_set_aside(dir, drops_purged)?;
+            LogRemains::of_set_aside(dir, drops_purged, Substitutes::default())?;
         let mut remains =
             LogRemains { runs, purged, identity, committed, set_aside_frames, drops_purged, ..LogRemains::default() };
         let mut last_file = 0;
@@ -210,8 +214,8 @@ impl LogRemains {
         }
     }
 
-    fn of_set_aside(dir: &Path, drops_purged: bool) -> io::Result<LogRemains> {
-        let mut remains = LogRemains { drops_purged, ..LogRemains::default() };
+    fn of_set_aside(dir: &Path, drops_purged: bool, substitutes: Substitutes) -> io::Result<LogRemains> {
+        let mut remains = LogRemains { drops_purged, substitutes, ..LogRemains::default() };
         for number in numbers_with(dir, spare::SET_ASIDE)? {
             let raw = read_sectors(&dir.join(spare::set_aside_name(number)))?;
             remains.read_file(&raw, &|at, length| copies::read(dir, number, at, length), 0);
@@ -253,9 +257,14 @@ impl LogRemains {
     fn read_frame(&mut self, raw: &[u8], copy: ReadCopy, start: usize, body: &Bytes) -> Result<(), String> {
         record::decode(body, &mut |change| match change {
             Read::Put { at, length, .. } => {
-                match compressed::expand_in(raw, copy, (start + at) as u64, body.slice(at..at + length))
-                    .map(StoredEntry::decode)
-                {
+                let stored = body.slice(at..at + length);
+                let record = compressed::expand_in(raw, copy, &self.substitutes, (start + at) as u64, stored.clone());
+                #[cfg(feature = "sim")]
+                if record.is_none() {
+                    let prefix = kelson_engine::compression::ValueTable::of(&stored).prefix_length() as usize;
+                    self.undecodable.extend(codec::entry_id(&stored.slice(prefix..).into()));
+                }
+                match record.map(StoredEntry::decode) {
                     Some(Some(entry)) => self.add(entry),
                     Some(None) => self.has_other_format = true,
                     // One of its dictionaries is damaged.

@@ -38,7 +38,10 @@ use parking_lot::{Mutex, RwLock};
 
 use super::disk::{Disk, LogChange};
 use crate::codec::{self, COMPRESSED_LOG_VERSION};
-use crate::log::{disk::Meta, runs::Run};
+use crate::log::{
+    disk::Meta,
+    runs::{Run, StoredEntry},
+};
 use crate::storage::dir::if_present;
 use crate::storage::fs::{self, File, is_linked};
 use crate::types::LogId;
@@ -566,8 +569,8 @@ impl Disk for SegmentDisk {
         }
     }
 
-    fn read_set_aside(&self) -> io::Result<Vec<Run>> {
-        damaged::read_set_aside(&self.dir).map_err(|error| named(&self.dir, error))
+    fn read_set_aside(&self, fetched: &[StoredEntry]) -> io::Result<Vec<Run>> {
+        damaged::read_set_aside(&self.dir, fetched).map_err(|error| named(&self.dir, error))
     }
 
     fn remove_set_aside(&self) -> io::Result<()> {

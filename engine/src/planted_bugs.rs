@@ -72,10 +72,13 @@ pub enum Bug {
     /// Lost entries come only from a leader.
     #[cfg(feature = "sim")]
     OnlyLeadersRepair,
+    /// After a power failure a member trusts the end of its log, although another voter has more.
+    #[cfg(feature = "sim")]
+    UncertainLogVotes,
 }
 
 impl Bug {
-    pub const ALL: [Bug; if cfg!(feature = "sim") { 31 } else { 27 }] = [
+    pub const ALL: [Bug; if cfg!(feature = "sim") { 32 } else { 27 }] = [
         Bug::AnswerBeforeSync,
         Bug::UnsyncedAtStart,
         Bug::VoteForgotten,
@@ -111,6 +114,8 @@ impl Bug {
         Bug::LostEntriesVote,
         #[cfg(feature = "sim")]
         Bug::OnlyLeadersRepair,
+        #[cfg(feature = "sim")]
+        Bug::UncertainLogVotes,
     ];
 }
 

@@ -334,6 +334,17 @@ impl Node {
         members
     }
 
+    /// [`Node::members`], and those whose removal is not committed yet. Only a member that is missing here is gone for
+    /// good.
+    pub fn members_including_leaving(&self) -> Vec<Member> {
+        let mut members = self.members();
+        members
+            .extend(membership::members(self.inner.metrics.borrow_watched().committed_membership_config.membership()));
+        members.sort_by_key(|member| member.id);
+        members.dedup_by_key(|member| member.id);
+        members
+    }
+
     /// IDs of the members whose vote is committed. A new member is among them only when it has caught up.
     pub fn voters(&self) -> Vec<u64> {
         let committed = self.inner.metrics.borrow_watched().committed_membership_config.clone();
@@ -412,7 +423,7 @@ impl Node {
     /// # Errors
     /// [`Error::Stopped`], or the error that stopped the node.
     pub async fn campaign(&self) -> Result<(), Error> {
-        if self.inner.handles.abstention.lost().is_some() {
+        if !self.inner.handles.abstention.allows_campaign() {
             return Ok(());
         }
         self.inner.handles.raft.trigger().elect(true).await.map_err(|_| self.explain(Error::Stopped))

@@ -167,6 +167,7 @@ async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inner, Backgro
     let changes = || Reconfigurator {
         raft: handles.raft.clone(),
         transport: handles.transport.clone(),
+        read_index: handles.read_index.clone(),
         sole_commits: handles.sole_commits.clone(),
         strict: config.strict_reconfig,
         publication: Change::Publish {
@@ -224,6 +225,7 @@ async fn start(mut config: Config, parts: NodeStorage) -> Result<(Inner, Backgro
         tasks.push(executor.spawn(repair.clone().record_peers()));
         tasks.push(executor.spawn(repair.clone().run()));
         tasks.push(executor.spawn(repair.clone().recover_entries()));
+        tasks.push(executor.spawn(repair.clone().defer_to_newer_logs()));
     }
     let background = BackgroundTasks {
         repair,
@@ -292,8 +294,7 @@ async fn start_raft(
         states: Arc::default(),
         sent: states_sent.clone(),
     };
-    let may_campaign = abstention.lost().is_none();
-    let settings = openraft::Config { enable_elect: may_campaign, ..settings(config)? };
+    let settings = openraft::Config { enable_elect: abstention.allows_campaign(), ..settings(config)? };
     let raft = Raft::new(config.node_id, Arc::new(settings), network, log.clone(), machine).await;
     let raft = raft.map_err(|error| match error {
         RaftError::Fatal(error) => fatal(&error),
@@ -305,7 +306,7 @@ async fn start_raft(
     leases.follow(raft.metrics());
     let leads = forwarder.clone();
     log.overlap_while(move || leads.leads_others());
-    if may_campaign {
+    if abstention.lost().is_none() {
         bootstrap_or_elect(&raft, config).await?;
     }
     reader.forget_tokens();

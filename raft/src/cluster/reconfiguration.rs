@@ -16,7 +16,7 @@ use openraft::{
 };
 use tokio::{
     sync::{Mutex, mpsc, oneshot},
-    time::{Instant, timeout},
+    time::{Instant, timeout, timeout_at},
 };
 
 use crate::{
@@ -27,6 +27,7 @@ use crate::{
     },
     peer::{CallError, Kind, Transport, message, prober},
     proposal::{proposer, sole_commit::SoleCommits},
+    read_index::ReadIndex,
     state::Raft,
     types::Peer,
 };
@@ -45,10 +46,16 @@ pub(crate) struct ChangeRequest {
     pub(crate) reply: oneshot::Sender<Result<u64, Error>>,
 }
 
+/// Whether a client takes this refusal as the success of an earlier attempt. It must then be as certain as a success.
+fn looks_done(refusal: &Error) -> bool {
+    matches!(refusal, Error::NoMember | Error::MemberExists | Error::PeerUrlExists | Error::NotALearner)
+}
+
 /// Makes membership changes.
 pub(crate) struct Reconfigurator {
     pub(crate) raft: Raft,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) read_index: Arc<ReadIndex>,
     pub(crate) sole_commits: Arc<SoleCommits>,
     /// Whether changes that would put the quorum at risk are refused.
     pub(crate) strict: bool,
@@ -155,15 +162,16 @@ impl Reconfigurator {
         if matches!(change, Change::Add { .. }) {
             self.publish(until).await?;
         }
+        let mut is_confirmed = false;
         loop {
             let is_committed = self.has_committed_members();
             // Checked on each attempt: the member may have been removed meanwhile, and must not return.
             let written = match self.plan(change) {
-                // A client takes these as the success of its earlier attempt, which a new leader could still undo.
-                Err(Error::NoMember | Error::MemberExists | Error::PeerUrlExists | Error::NotALearner)
-                    if !is_committed =>
-                {
-                    None
+                Err(error) if looks_done(&error) && !is_committed => None,
+                Err(error) if looks_done(&error) && !is_confirmed => {
+                    self.confirm_leadership(until).await?;
+                    is_confirmed = true;
+                    continue;
                 }
                 plan => self.write(plan?).await?,
             };
@@ -173,6 +181,15 @@ impl Reconfigurator {
                 None => return Err(Error::Timeout),
             }
         }
+    }
+
+    /// Returns when this member has all committed changes. A deposed leader does not know those of its successor.
+    async fn confirm_leadership(&self, until: Instant) -> Result<(), Error> {
+        if self.view().votes.iter().eq([&self.transport.me]) {
+            return Ok(());
+        }
+        let round = timeout_at(until, self.read_index.join()?).await.map_err(|_| Error::Timeout)?;
+        round.unwrap_or(Err(Error::Stopped)).map(drop)
     }
 
     fn has_committed_members(&self) -> bool {

@@ -15,7 +15,8 @@ use crate::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(healing: Arc<Healing>, raft: Raft, transfer: Arc<LeaderTransfer>, abstention: Arc<Abstention>) {
-    // raft has started without elections if entries are lost.
+    // raft has started without elections if entries are lost, or may be.
+    abstention.deference.ended().await;
     abstention.ended().await;
     raft.runtime_config().elect(true);
     loop {

@@ -254,13 +254,14 @@ impl PeerServer {
         Ok(request)
     }
 
-    /// Refuses a candidate that lacks entries which this member has lost.
+    /// Refuses a candidate that lacks entries which this member has lost, or may have lost.
     fn check_candidate(&self, request: VoteRequest<Types>) -> Result<VoteRequest<Types>, Error> {
         #[cfg(feature = "sim")]
         if planted(Bug::LostEntriesVote) {
             return Ok(request);
         }
-        if request.last_log_id < self.handles.abstention.lost() { Err(Error::NoLeader) } else { Ok(request) }
+        let (abstention, last) = (&self.handles.abstention, request.last_log_id);
+        if last >= abstention.lost() && abstention.deference.admit(last) { Ok(request) } else { Err(Error::NoLeader) }
     }
 
     async fn renew(&self, ids: &[i64], term: u64) -> Result<Vec<Option<i64>>, Error> {

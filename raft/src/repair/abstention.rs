@@ -10,7 +10,7 @@ use kelson_engine::{Reader, backend::remedy};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::peer_list::PeerList;
+use super::{deference::Deference, peer_list::PeerList};
 use crate::{
     Config, codec,
     healing::{Repair, count_repair},
@@ -32,6 +32,8 @@ const MAX_ENTRIES: u64 = 32;
 
 /// See the module documentation. It has no effect on a member that has lost nothing.
 pub(crate) struct Abstention {
+    /// The weaker form, for a member that only may have lost entries.
+    pub(crate) deference: Deference,
     disk: Arc<dyn Disk>,
     lost: watch::Sender<Option<LogId>>,
     /// Locked while the record of `lost` is written.
@@ -47,7 +49,11 @@ pub(crate) struct Abstention {
 impl Abstention {
     pub(crate) fn open(config: &Config, parts: &NodeStorage) -> io::Result<Abstention> {
         let lost = log::lost(&*parts.disk)?;
+        let defers = parts.has_uncertain_end && config.dial.is_some();
+        #[cfg(feature = "sim")]
+        let defers = defers && !crate::sim::planted(crate::sim::Bug::UncertainLogVotes);
         let abstention = Abstention {
+            deference: Deference::new(defers),
             disk: parts.disk.clone(),
             lost: watch::Sender::new(lost),
             writing: Mutex::default(),
@@ -72,6 +78,10 @@ impl Abstention {
     /// The last entry that this member may have acknowledged, while it lacks it.
     pub(crate) fn lost(&self) -> Option<LogId> {
         *self.lost.borrow()
+    }
+
+    pub(crate) fn allows_campaign(&self) -> bool {
+        self.lost().is_none() && self.deference.allows_campaign()
     }
 
     /// Returns when no entry is lost.

@@ -22,6 +22,7 @@
 
 pub(crate) mod abstention;
 pub(crate) mod decision;
+mod deference;
 pub(crate) mod file_check;
 mod peer_list;
 pub(crate) mod refused;

@@ -8,11 +8,13 @@ use std::{
 };
 
 use kelson_engine::backend::remedy::{self, Cause};
-use openraft::async_runtime::WatchReceiver;
+use openraft::{ServerState, async_runtime::WatchReceiver, storage::RaftLogStorage};
+use tokio::time::Instant;
 
 use super::{
+    deference::{Deference, Support},
     peer_list::PeerList,
-    sources::{Requirement, Sources},
+    sources::{Requirement, Sources, commits_alone},
 };
 use crate::{
     Config, Data, Error,
@@ -124,6 +126,42 @@ impl StateRepair {
                 tracing::error!("{reason}: {loss}");
                 logged = Some(reason);
             }
+        }
+    }
+
+    /// A task that compares the log with those of the other voters, while the member [defers](super::deference).
+    pub(crate) async fn defer_to_newer_logs(self) {
+        let handles = &self.server.handles;
+        let deference = &handles.abstention.deference;
+        let election_timeout = handles.transport.timing.stall;
+        let mut sources = Sources::new(self.dial.clone(), self.peer_list(), self.incarnation);
+        let mut deadline = None;
+        while !deference.has_ended() {
+            if deference.holds_up_election() {
+                deadline.get_or_insert_with(|| Instant::now() + Deference::patience(election_timeout));
+            }
+            let is_over = deadline.is_some_and(|deadline| Instant::now() >= deadline);
+            deference.set(if is_over { Support::Anybody } else { self.compare_logs(&mut sources).await });
+            handles.raft.runtime_config().elect(handles.abstention.allows_campaign());
+            tokio::time::sleep(election_timeout / 4).await;
+        }
+    }
+
+    async fn compare_logs(&self, sources: &mut Sources) -> Support {
+        let handles = &self.server.handles;
+        let list = self.peer_list();
+        let leads = handles.raft.metrics().borrow_watched().state == ServerState::Leader;
+        if leads || commits_alone(&list.membership, handles.transport.me) {
+            return Support::Anybody;
+        }
+        sources.learn(&list);
+        let newest = sources.ask().await.ends_of_voters().max();
+        let own = handles.log.clone().get_log_state().await.ok().and_then(|log| log.last_log_id);
+        match newest {
+            Some(Some(newest)) if Some(newest) > own => Support::From(newest),
+            _ if handles.transport.hears_leader() => Support::Anybody,
+            Some(_) => Support::ForNow,
+            None => Support::Nobody,
         }
     }
 

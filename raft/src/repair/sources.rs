@@ -222,6 +222,14 @@ impl Round {
         is_extended
     }
 
+    /// The last entry of each member that has answered. It is `None` for one that cannot be elected.
+    pub(super) fn ends_of_voters(&self) -> impl Iterator<Item = Option<LogId>> {
+        self.offered.iter().map(|(id, Offered { offer, .. })| {
+            let [_, newest] = &offer.memberships;
+            offer.last.filter(|_| newest.voter_ids().any(|voter| voter == *id))
+        })
+    }
+
     /// Forgets the members whose state lacks the entry at `index`.
     pub(super) fn keep_states_with(&mut self, index: u64) {
         self.offered.retain(|_, offered| offered.offer.applied.is_some_and(|applied| applied.index >= index));

@@ -44,6 +44,13 @@ pub enum Harm {
     Removed,
 }
 
+impl Harm {
+    /// Whether only the mark of the log's end can tell it from a power failure before the newest writes.
+    pub fn leaves_no_trace(self) -> bool {
+        matches!(self, Harm::Zeros | Harm::Cut | Harm::Removed)
+    }
+}
+
 /// A sector of the log that has a frame.
 #[derive(Clone, Copy, Debug)]
 pub enum Place<'a> {
@@ -192,12 +199,8 @@ impl Medium {
         let (path, inode, number) = sectors[if matches!(place, Place::Any) { self.below(last + 1) } else { last }];
 
         disk.ledger.has_damage = true;
-        if matches!(harm, Harm::Zeros | Harm::Cut | Harm::Removed) {
-            // Without its mark, the loss of the newest frames looks like a power failure before their writes.
-            let mark = disk.find(&self.path().join("log-end")).ok()??;
-            [&mut disk.live, &mut disk.settled]
-                .into_iter()
-                .for_each(|image| image.apply(&Operation::Sync { inode: mark }, &mut |_, _| ()));
+        if harm.leaves_no_trace() {
+            self.sync_mark_on(disk);
         }
         match harm {
             Harm::Unreadable => _ = disk.bad_sectors.insert((inode, number)),
@@ -210,6 +213,18 @@ impl Medium {
             _ => self.overwrite(disk, inode, number * SECTOR_BYTES, harm),
         }
         Some((path.clone(), number))
+    }
+
+    /// Makes the file that records the end of the log durable, as the kernel does after a while.
+    pub fn sync_mark(&self) {
+        self.sync_mark_on(&mut self.0.disk.lock());
+    }
+
+    fn sync_mark_on(&self, disk: &mut VolumeState) {
+        let Ok(Some(inode)) = disk.find(&self.path().join("log-end")) else { return };
+        for image in [&mut disk.live, &mut disk.settled] {
+            image.apply(&Operation::Sync { inode }, &mut |_, _| ());
+        }
     }
 
     /// Damages the file that records the end of the log.

@@ -133,6 +133,9 @@ fn open_for_writing(
         // The former members must not replace the data of the new cluster.
         forget_peers(dir.path()).map_err(|error| Error::Storage(format!("{}: {error}", dir.path().display())))?;
     }
+    let has_uncertain_end = log.is_some()
+        && fs::exists(dir.path().join(PEERS))
+        && !Mark::read(&dir.log_end()).map_err(Error::storage)?.is_some_and(|mark| mark.is_current);
     let disk = match log {
         Some(log) => log.repair(Some(dir.log_end())),
         None => SegmentDisk::create(&dir.log_of(config), Some(dir.log_end())),
@@ -143,5 +146,13 @@ fn open_for_writing(
     let (backend, compression) = files.open(&dir.state(), checked.is_none())?;
     let disk = Arc::new(disk.with_compression(compression));
     let staging = Arc::new(DirStaging { path: dir.path().to_owned(), files });
-    Ok(NodeStorage { disk, backend, staging, received, checked: Mutex::new(checked), dir: Some(dir) })
+    Ok(NodeStorage {
+        disk,
+        backend,
+        staging,
+        received,
+        has_uncertain_end,
+        checked: Mutex::new(checked),
+        dir: Some(dir),
+    })
 }

@@ -41,6 +41,8 @@ pub(crate) struct NodeStorage {
     pub(crate) staging: Arc<dyn Staging>,
     /// Whether the state is a received snapshot, so that the log may have to be adapted.
     pub(crate) received: bool,
+    /// Whether the member has others, and nothing shows that its log still has the last write.
+    pub(crate) has_uncertain_end: bool,
     /// The state, if it was loaded and checked before the files were opened for writing.
     checked: Mutex<Option<Engine>>,
     /// Holds the lock of the data directory until the node has stopped.
@@ -59,7 +61,15 @@ impl NodeStorage {
     /// Creates the storage of a node from parts that the caller keeps.
     pub(crate) fn of(disk: Arc<dyn Disk>, backend: Arc<dyn Backend>) -> Self {
         let staging = Arc::new(MemoryStaging::default());
-        NodeStorage { disk, backend, staging, received: false, checked: Mutex::default(), dir: None }
+        NodeStorage {
+            disk,
+            backend,
+            staging,
+            received: false,
+            has_uncertain_end: false,
+            checked: Mutex::default(),
+            dir: None,
+        }
     }
 
     /// Returns the state after the checks of [`StoredData::load`]. Called once.

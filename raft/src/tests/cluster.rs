@@ -267,9 +267,12 @@ async fn a_member_is_not_called_unknown_before_its_removal_is_committed() {
     eventually("the second member votes", || leader.voters().len() == 2).await;
     cluster.stop(2).await.unwrap();
 
-    for _ in 0..2 {
-        assert_eq!(leader.change_members(Change::Remove { id: 3 }).await, Err(Error::Timeout));
+    // Another leader could have added member 9.
+    for id in [9, 3, 3] {
+        let refusal = leader.change_members(Change::Remove { id }).await;
+        assert!(matches!(refusal, Err(Error::Timeout | Error::NoLeader)), "{id}: {refusal:?}");
     }
+    assert_eq!((leader.members().len(), leader.members_including_leaving().len()), (2, 3));
     drop(leader);
     cluster.end().await;
 }

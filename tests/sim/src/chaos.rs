@@ -341,10 +341,11 @@ impl Chaos {
         let victim = if self.dice.percent(30) { self.leader().map(|(member, _)| member) } else { self.member() };
         let Some(victim) = victim else { return };
         let is_down = self.dice.percent(60);
+        let harm = damage::prepare_harm(&self.dice, &victim, is_down);
         if is_down {
             self.strike_at(&victim);
         }
-        damage::inflict_any(&self.world, &self.dice, &victim, is_down);
+        damage::inflict_any(&self.world, &self.dice, &victim, harm, is_down);
     }
 
     fn has_damage(&self) -> bool {

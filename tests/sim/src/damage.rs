@@ -49,8 +49,21 @@ fn damage_log(world: &World, victim: &Member, place: Place, harm: Harm) {
     }
 }
 
+/// Chooses a harm that the member can notice. Among the other faults nothing ensures that the only other copy of a
+/// write can be reached, so a loss without any trace is left to [`lose_last_write`].
+pub fn prepare_harm(dice: &Dice, victim: &Member, is_down: bool) -> Harm {
+    let harm = dice.pick(&HARMS[..if is_down { 6 } else { 4 }]).unwrap_or(Harm::Zeros);
+    if harm.leaves_no_trace() {
+        if victim.running().is_none() {
+            return Harm::Garbage;
+        }
+        victim.medium.sync_mark();
+    }
+    harm
+}
+
 /// Damages the log of a member, its state, or both.
-pub fn inflict_any(world: &World, dice: &Dice, victim: &Member, is_down: bool) {
+pub fn inflict_any(world: &World, dice: &Dice, victim: &Member, harm: Harm, is_down: bool) {
     let kind = dice.below(10);
     if let Some(state) = victim.medium.state().filter(|_| kind < 3) {
         match kind {
@@ -60,7 +73,6 @@ pub fn inflict_any(world: &World, dice: &Dice, victim: &Member, is_down: bool) {
         record(world, victim, if kind == 0 { "values" } else { "a table" }.to_owned());
     }
     if kind >= 2 {
-        let harm = dice.pick(&HARMS[..if is_down { 6 } else { 4 }]).unwrap_or(Harm::Zeros);
         damage_log(world, victim, if dice.percent(40) { Place::Last } else { Place::Any }, harm);
         // Only the mark shows that whole frames are gone.
         if is_down && harm == Harm::FlippedBit && dice.percent(50) {
@@ -104,7 +116,8 @@ async fn write_to_all(world: &World) -> Option<String> {
     Some(marker)
 }
 
-/// A write reaches only a majority. One of these loses it, and starts together with the minority.
+/// A write reaches only a majority. One of these loses it, and starts together with the minority. Or the
+/// leader loses it without a trace in a power failure, while the others keep running.
 async fn lose_last_write(world: &Arc<World>, dice: &Dice) -> Option<()> {
     write_to_all(world).await?;
     let (leader, _) = leader(world)?;
@@ -116,10 +129,16 @@ async fn lose_last_write(world: &Arc<World>, dice: &Dice) -> Option<()> {
     }
     write_marker(world).await?;
 
-    let victim = dice.pick(&majority)?;
-    for member in &majority {
-        member.kill(world, Crash::Kill, if member.id == victim.id { Duration::ZERO } else { DOWN });
-    }
+    let victim = if dice.percent(40) {
+        leader.kill(world, Crash::Power { kept: 0 }, Duration::ZERO);
+        leader
+    } else {
+        let victim = dice.pick(&majority)?;
+        for member in &majority {
+            member.kill(world, Crash::Kill, if member.id == victim.id { Duration::ZERO } else { DOWN });
+        }
+        victim
+    };
     damage_log(world, &victim, Place::Last, dice.pick(&[Harm::Zeros, Harm::Zeros, dice.pick(&HARMS)?])?);
     world.net.heal();
     pause(DOWN).await;
@@ -177,7 +196,9 @@ pub async fn stops_without_a_copy(world: &Arc<World>) -> Option<()> {
     };
     // A damaged sector may have missed the marker, or a repair may be under way.
     let has_copy = nodes.len() < members.len() || nodes.iter().any(|node| has_marker(node, &marker));
-    if !has_copy && !members.iter().all(has_stopped) {
+    // Only a majority has acknowledged the write. On the others it can be an interrupted last one.
+    let stopped = members.iter().filter(|member| has_stopped(member)).count();
+    if !has_copy && (stopped <= members.len() / 2 || nodes.iter().any(Node::is_leader)) {
         world.violate("durability", format!("the cluster goes on without {marker}, or hides its loss"));
     }
     Some(())

@@ -338,6 +338,8 @@ impl Member {
             }
             let down = std::mem::take(&mut self.state.lock().down);
             pause(down).await;
+            // A kill during the pause has hit nothing, and must not delay a later restart.
+            self.state.lock().down = Duration::ZERO;
         }
     }
 

@@ -44,6 +44,7 @@ pub const FINDS: &[(Bug, u64, &str)] = &[
     (Bug::DamagedLogWaits, 2, "liveness"),
     (Bug::LostEntriesVote, 2, "agreement"),
     (Bug::OnlyLeadersRepair, 42, "liveness"),
+    (Bug::UncertainLogVotes, 0, "agreement"),
 ];
 
 /// The first of these seeds in which the planted bug violates this invariant, whatever else it violates.

@@ -43,7 +43,7 @@ impl ClusterService {
             client_ur_ls: member.client_urls,
             is_learner: member.is_learner,
         };
-        self.context.node.members().into_iter().map(member).collect()
+        self.context.node.members_including_leaving().into_iter().map(member).collect()
     }
 
     /// Changes the membership and returns the members afterwards.

@@ -93,7 +93,7 @@ pub(crate) struct Mark {
     /// `None` from an earlier release.
     pub(super) summary: Option<Summary>,
     /// Whether no later frame was acknowledged: the log was closed, or the page cache has survived.
-    pub(super) is_current: bool,
+    pub(crate) is_current: bool,
 }
 
 impl Mark {

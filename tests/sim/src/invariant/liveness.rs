@@ -56,9 +56,12 @@ pub async fn recovers(world: &Arc<World>) {
 }
 
 /// Checks that all members repair their files, and catch up with a leader.
-pub async fn comes_together(world: &World) -> bool {
+pub async fn comes_together(world: &Arc<World>) -> bool {
     let damaged = || world.members().into_iter().filter(|member| member.is_damaged()).map(|member| member.id);
-    let is_whole = || together(world).filter(|()| damaged().next().is_none());
+    let is_whole = || {
+        start_added(world, &leader(world)?.1);
+        together(world).filter(|()| damaged().next().is_none())
+    };
     let has_come = until(TOGETHER, is_whole).await.is_some();
     if !has_come {
         let damaged: Vec<u64> = damaged().collect();
@@ -67,12 +70,16 @@ pub async fn comes_together(world: &World) -> bool {
     has_come
 }
 
-/// Starts and retires members until these are the ones that run.
-fn run_only(world: &Arc<World>, members: &[u64]) {
-    // A member whose addition had no response may not have been started.
+/// Starts the members whose addition had no response. It can take effect after its timeout.
+fn start_added(world: &Arc<World>, members: &[u64]) {
     for id in members.iter().filter(|id| world.member(**id).is_none()) {
         world.start(Vec::new(), *id);
     }
+}
+
+/// Starts and retires members until these are the ones that run.
+fn run_only(world: &Arc<World>, members: &[u64]) {
+    start_added(world, members);
     // A removed member may not learn that by itself, because no other member calls it.
     for other in world.members() {
         if !members.contains(&other.id) {
@@ -150,6 +157,10 @@ async fn serves(world: &Arc<World>, member: &Member) {
     let serving = async {
         loop {
             let Some((node, _)) = member.running() else {
+                // A removal that has timed out can still take effect.
+                if world.is_removing(member.id) && leader(world).is_some_and(|(_, ids)| !ids.contains(&member.id)) {
+                    return Ok(());
+                }
                 pause(Duration::from_millis(10)).await;
                 continue;
             };

@@ -95,7 +95,7 @@ pub async fn relocate(context: &ServerContext, id: &str, address: SocketAddr) ->
 /// Removes the learner with this ID, if there is one.
 pub async fn withdraw(context: &ServerContext, id: &str) -> Result<(), Refusal> {
     context.node.read_barrier().await?;
-    match context.node.members().into_iter().find(|member| format!("{:x}", member.id) == id) {
+    match context.node.members_including_leaving().into_iter().find(|member| format!("{:x}", member.id) == id) {
         None => Ok(()),
         Some(Member { id, is_learner: true, .. }) => change(context, Change::Remove { id }).await,
         Some(_) => Err(Refusal::conflict("the server has joined already")),
@@ -108,7 +108,7 @@ pub async fn remove(context: &ServerContext, name: &str) -> Result<(), Refusal> 
         let remedy = "start most servers; if they are lost for good, stop this one and run `kelson server reset`";
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, format!("{error:#}; {remedy}"))
     })?;
-    let members = context.node.members();
+    let members = context.node.members_including_leaving();
     let is_former = |id: &u64| members.iter().all(|member| member.id != *id);
     let named = reports.into_iter().filter(|(_, report)| report.name == name && !name.is_empty());
     let mut removed: Vec<u64> = named.map(|(id, _)| id).filter(is_former).collect();

@@ -154,7 +154,7 @@ impl Registrar {
         if keep.is_empty() {
             return Err(MembershipError::Refused("name at least one member to keep".into()));
         }
-        let (members, voters) = (self.node.members(), self.node.voters());
+        let (members, voters) = (self.node.members_including_leaving(), self.node.voters());
         let states = self.peers.states(keep).await;
         for (url, state) in keep.iter().zip(states) {
             let votes = members.iter().any(|member| member.peer_urls.contains(url) && voters.contains(&member.id));

@@ -128,7 +128,8 @@ def three_restricted_pods_serve_a_client_with_tls(cluster: TwoNodes) -> None:
     cluster.kubectl("create", "secret", "generic", "backup-key", f"--from-literal=key={os.urandom(32).hex()}")
     claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     cluster.create("PersistentVolumeClaim", "backup", claim)
-    values = {"image": {"tag": tag, "pullPolicy": "Never"}, "backup": BACKUP | {"interval": "1s"}}
+    backup = BACKUP | {"interval": "1s", "retention": "12h"}
+    values = {"image": {"tag": tag, "pullPolicy": "Never"}, "backup": backup}
     (cluster.scratch / "values.json").write_text(json.dumps(values))
     install(cluster)
     start_client(cluster)

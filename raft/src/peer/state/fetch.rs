@@ -135,6 +135,7 @@ impl Offered {
 
     /// Stores the state as the one for the next start.
     pub(crate) async fn fetch(self, staging: Arc<dyn Staging>, receiving: &Receiving) -> io::Result<()> {
+        receiving.end_outdated(self.offer.vote.leader_id.term);
         receive_wanted(self.frames, staging, receiving).await
     }
 }

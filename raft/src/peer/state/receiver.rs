@@ -72,6 +72,15 @@ impl Receiving {
         mine
     }
 
+    /// Ends the stream of a leader before `term`. If that leader is gone, its timeouts would hold up a repair.
+    pub(super) fn end_outdated(&self, term: u64) {
+        self.turn.send_if_modified(|turn| {
+            let is_outdated = turn.term < term;
+            turn.number += u64::from(is_outdated);
+            is_outdated
+        });
+    }
+
     /// Waits until another stream becomes active.
     async fn replaced(&self, mine: u64) {
         // The sender is a field of `self`, so it is not dropped meanwhile.

@@ -23,6 +23,7 @@ mod reflector;
 mod ring;
 mod signature;
 mod turns;
+mod urgency;
 mod watcher;
 
 use std::collections::BTreeSet;
@@ -47,6 +48,7 @@ pub use reflector::run;
 pub use ring::Event;
 use ring::Ring;
 pub use signature::{RequiredTerms, Signature};
+pub use urgency::Urgency;
 pub use watcher::{PullResult, Start, Watcher};
 
 use crate::cluster::key_prefix::Prefix;

@@ -13,6 +13,7 @@ use super::credentials::Credentials;
 use super::event_leases::EventLeases;
 use super::identity::lease_name;
 use super::stores::Stores;
+use crate::cache::Urgency;
 use crate::outbound::{Outbound, ServiceResolver};
 use crate::registry::{Catalog, Served, Storage};
 use crate::{Config, Error};
@@ -37,6 +38,7 @@ pub(crate) struct ClusterState {
     pub credentials: Credentials,
     /// Held while this server changes the node ports, so that its writers do not conflict with each other.
     pub node_ports: tokio::sync::Mutex<()>,
+    pub urgency: Arc<Urgency>,
     pub(super) events: EventLeases,
 }
 
@@ -80,6 +82,7 @@ impl ClusterState {
             outbound: Outbound::new(egress.unwrap_or_default(), services),
             credentials: Credentials::new(&config),
             node_ports: tokio::sync::Mutex::default(),
+            urgency: Arc::default(),
             events: EventLeases::default(),
             config,
         })

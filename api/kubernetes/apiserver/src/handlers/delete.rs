@@ -99,6 +99,7 @@ pub(crate) async fn delete_object(
     dry_run: bool,
     request: Option<&ApiRequest<'_>>,
 ) -> ApiResult<Deleted> {
+    cluster.urgency.note_deletion(tokio::time::Instant::now());
     let deletion = Deletion { cluster, resource, name, options, dry_run, request };
     let mut current = match deletion.of_cached(namespace).await? {
         Some(Attempt::Done(deleted)) => return Ok(deleted),

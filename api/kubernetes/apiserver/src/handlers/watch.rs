@@ -18,7 +18,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::watch_encoder::{EventEncoder, error_event};
-use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Snapshot, Start, Watcher};
+use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Snapshot, Start, Urgency, Watcher};
 use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
@@ -121,6 +121,7 @@ pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> Ans
         watcher,
         encoder,
         pace,
+        urgency: request.cluster.urgency.clone(),
         is_control_plane,
         owed_pulls: 0,
         initial: snapshot.entries.into_iter(),
@@ -166,6 +167,7 @@ struct Open {
     encoder: EventEncoder,
     /// `None` for a narrower scope, whose changes are sent at once.
     pace: Option<Pace>,
+    urgency: Arc<Urgency>,
     is_control_plane: bool,
     /// Pulls that may still follow a pause before the end of the watch is checked.
     owed_pulls: u8,
@@ -290,6 +292,7 @@ impl Open {
     async fn pause(&mut self, until: Instant) {
         tokio::select! {
             () = tokio::time::sleep_until(until) => {}
+            () = self.urgency.wait(Instant::now()) => {}
             () = self.watcher.falls_behind() => {}
             () = &mut self.closing => {}
             () = self.encoder.served.replaced() => {}

@@ -16,8 +16,6 @@ func circumstances(s step, before any, reference observation) (found string) {
 			found += " (" + name + ")"
 		}
 	}
-	replicas := path{"spec", "replicas"}
-	add("same replicas", s.Subresource == "scale" && at(before, replicas...) == at(reference.stored, replicas...))
 	add("empty precondition", strings.Contains(textAt(reference.answer, "message"), "Version in precondition: ,"))
 	add("external name", at(before, "spec", "type") == "ExternalName")
 	add("beyond int32", strings.Contains(encode(s.Body), fmt.Sprint(math.MaxInt32+1)))

@@ -58,28 +58,30 @@ impl<'a> ScaleEntries<'a> {
     }
 
     /// Sets the entries of the object from those of the changed scale. As in kube-apiserver, a new one has no time.
+    ///
+    /// An updater that still has the replicas gets a second entry for them, which the next write drops. kube-apiserver
+    /// does that too, and it decides whether a later apply has a conflict.
     pub fn write_object(self, scale: &Value, object: &mut Value) {
         let mut owners = ManagedFields::parse(entries(scale)).unwrap_or_default();
         owners.0.retain(|entry| entry.fields.contains(&FieldSet::of_field(&["spec", "replicas"])));
         let mut managed = ManagedFields::default();
         let api_version = self.resource.api_version();
         for mut entry in self.managed.0.iter().cloned() {
-            if let Some(before) = self.projected(&entry) {
-                // A manager that has just updated the replicas in another version gets an entry of that version.
-                let moves = |owner: &Entry| {
-                    !owner.manager.applies && owner.time != before.time && entry.manager.api_version != api_version
-                };
-                let owner = owners.take(&before.manager);
-                if owner.as_ref().is_none_or(moves) {
-                    owners.0.extend(owner);
-                    entry.fields.subtract(&self.replicas(&entry.manager.api_version).unwrap_or_default());
-                }
+            if let Some(before) = self.projected(&entry)
+                && !(entry.manager.applies && owners.take(&before.manager).is_some())
+            {
+                entry.fields.subtract(&self.replicas(&entry.manager.api_version).unwrap_or_default());
             }
             managed.insert(entry);
         }
         for owner in owners.0 {
             let manager = Manager { api_version: api_version.clone(), ..owner.manager };
-            managed.assign(&manager, self.replicas(&api_version).unwrap_or_default(), None);
+            let fields = self.replicas(&api_version).unwrap_or_default();
+            if manager.applies {
+                managed.assign(&manager, fields, None);
+            } else {
+                managed.insert(Entry { manager, time: None, fields });
+            }
         }
         managed.write(object);
     }

@@ -103,3 +103,19 @@ async fn the_number_of_replicas_can_be_applied() {
     assert_eq!((&own["subresource"], &own["fieldsV1"]), (&json!("scale"), &json!({"f:spec": {"f:replicas": {}}})));
     assert_eq!(apply("b", "{apiVersion: apps/v1, kind: Deployment}").await.code, 400);
 }
+
+#[tokio::test]
+async fn an_update_of_a_scale_without_a_change_frees_the_replicas_for_an_apply() {
+    let cluster = Cluster::new().await;
+    let pod = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let spec = json!({"replicas": 1, "selector": {"matchLabels": {"a": "b"}}, "template": pod});
+    let deployments = "/apis/apps/v1/namespaces/default/deployments";
+    cluster.post(deployments, json!({"metadata": {"name": "web"}, "spec": spec})).await.ok();
+    let apply = async || {
+        let config = "{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, spec: {replicas: 3}}";
+        cluster.send(Method::PATCH, &format!("{deployments}/web?fieldManager=a"), APPLY, config.to_string()).await.code
+    };
+    assert_eq!(apply().await, 409);
+    cluster.merge(&format!("{deployments}/web/scale"), json!({"spec": {"replicas": 1}})).await.ok();
+    assert_eq!(apply().await, 200);
+}

@@ -237,9 +237,8 @@ impl Jobs {
             // Nothing is counted any more, so a refused status must not hold up the deletion.
             self.release_all(&std::mem::take(&mut plan.release)).await?;
         }
-        // Finished pods keep their finalizers until a status counts them, so others can start without one. Only the
-        // failure of a Job must be stored first, since its reason can vanish with the pods.
-        let needs_status = self.is_outdated(key, job) || !plan.kill.is_empty();
+        // Finished pods keep their finalizers until a status counts them, so others can start and end without one.
+        let needs_status = self.is_outdated(key, job);
         let tracked = match self.write_status(key, job, &plan.status).await {
             Ok(()) => {
                 if let Some((result, reason)) = plan.end {

@@ -97,6 +97,21 @@ async fn a_job_goes_on_while_its_pods_cannot_be_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_job_stops_its_pods_while_its_status_is_refused() {
+    let (cluster, rule) = refusing_cluster().await;
+    cluster.create(&Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": job_spec(None)})).await;
+    cluster.until(&Gvr::JOBS, "work", |job| job["status"]["ready"] == 1).await;
+    *rule.lock() = Some((Method::PATCH, "/jobs/work/status"));
+    cluster.patch(&Gvr::JOBS, "work", json!({"spec": {"activeDeadlineSeconds": 1}})).await;
+    cluster
+        .until_list(&Gvr::PODS, |pods| pods.iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_string()))
+        .await;
+    *rule.lock() = None;
+    let job = cluster.until(&Gvr::JOBS, "work", |job| condition(job, "Failed") == "True").await;
+    assert_eq!(job["status"]["failed"], 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stateful_set_that_cannot_create_pods_deletes_no_running_one() {
     let (cluster, rule) = refusing_cluster().await;
     let mut set = deployment(1);

@@ -188,6 +188,8 @@ func scenarioCircumstances(d difference, steps []string) string {
 	switch {
 	case strings.Contains(d.signature, "PodDisruptionBudget") && strings.Contains(strings.Join(steps, ""), `"app":null`):
 		return " (a pod has lost its label)"
+	case strings.Contains(d.signature, "SuccessfulUpdate") && strings.Contains(strings.Join(steps, ""), `"whenDeleted":"Delete"`):
+		return " (owns its claims)"
 	case strings.HasSuffix(d.reference, `. not found"`):
 		return " (not found)"
 	}

@@ -13,7 +13,10 @@ use serde_json::Value;
 
 use crate::flags::values::FlagValues;
 
-const PATHS: &[&str] = &["/configz", "/flagz", "/healthz", "/livez", "/metrics", "/readyz"];
+/// What `/statusz` lists.
+const SCHEDULER_PATHS: &[&str] = &["/configz", "/flagz", "/healthz", "/livez", "/metrics", "/readyz"];
+/// The same for the controller manager, which has neither `/livez` nor `/readyz` in Kubernetes.
+const MANAGER_PATHS: &[&str] = &["/configz", "/flagz", "/healthz", "/metrics"];
 
 /// Whether the scheduler has read the cluster, or waits as a candidate.
 pub type Readiness = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -52,7 +55,7 @@ impl Pages {
             started: self.started,
             binary_version: format!("{major}.{minor}.{patch}"),
             emulation_version: format!("{major}.{}", self.gates.emulated_minor()),
-            paths: PATHS,
+            paths: if self.readiness.is_some() { SCHEDULER_PATHS } else { MANAGER_PATHS },
             flags: &self.flags,
         };
         let accept = request.headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
@@ -91,4 +94,19 @@ fn health(path: &str, is_ready: bool) -> Option<Response<Bytes>> {
     let mut response = Response::new(Bytes::from(failure));
     *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
     Some(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::flags::commandline::parse_line;
+    use crate::standalone::controller_manager::PROGRAM;
+
+    #[test]
+    fn the_status_of_the_controller_manager_lists_the_paths_that_it_has_in_kubernetes() {
+        let gates = kelson_kube::Config::default().features;
+        let pages = Pages::new(&parse_line(PROGRAM, ""), gates, &Value::Null);
+        let (request, ()) = http::Request::get("/statusz").body(()).unwrap().into_parts();
+        assert!(pages.answer(&request).unwrap().body().ends_with(b"Paths: /configz /flagz /healthz /metrics\n"));
+    }
 }

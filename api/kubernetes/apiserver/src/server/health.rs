@@ -79,6 +79,10 @@ async fn run(gateway: &ServerState, endpoint: &str, is_wanted: &(dyn Fn(&str) ->
     let log = require(log_probe::is_flowing(), "logging blocked");
     let mut checks = vec![("ping".to_string(), Ok(())), ("log".to_string(), log)];
     checks.extend(join_all(reads).await);
+    if endpoint != "readyz" {
+        // Probes may name this check. The server calls itself without TLS, so no certificate can expire.
+        checks.push(("loopback-serving-certificate".into(), Ok(())));
+    }
     // A restart does not bring back a KMS plugin.
     if let Some(encryption) = stores.encryption.as_ref().filter(|_| endpoint != "livez") {
         checks.extend(encryption.health().await);

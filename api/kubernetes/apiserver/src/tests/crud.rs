@@ -328,6 +328,7 @@ async fn health_and_metrics_speak_for_the_parts() {
     assert!(ready.text.starts_with(b"[+]ping ok\n[+]log ok\n[+]etcd ok\n[+]poststarthook/"));
     assert!(ready.text.ends_with(b" ok\n[+]informer-sync ok\n[+]shutdown ok\nreadyz check passed\n"));
     assert_eq!(cluster.get("/livez/etcd").await.text, "ok");
+    assert_eq!(cluster.get("/livez/loopback-serving-certificate").await.text, "ok");
     assert_eq!(cluster.get("/livez/nothing").await.code, 404);
     cluster.get("/api/v1/namespaces").await.ok();
     let metrics = cluster.get("/metrics").await.text;

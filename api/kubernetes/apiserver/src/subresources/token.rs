@@ -82,7 +82,9 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     let mut life = expiration;
     if config.extend_token_expiration && claims.pod.is_some() && expiration == POD_TOKEN_EXPIRATION && own {
         claims.warnafter = Some(seconds + expiration);
-        life = if longest > 0 { longest.min(EXTENDED_EXPIRATION) } else { EXTENDED_EXPIRATION };
+        // The limit for requested lives does not apply, but an external signer would refuse to exceed its own.
+        let signer_limit = tokens.external.as_ref().map(|signer| signer.max_life.as_secs() as i64);
+        life = signer_limit.map_or(EXTENDED_EXPIRATION, |limit| limit.min(EXTENDED_EXPIRATION));
     }
     let id = uuid::Uuid::new_v4().to_string();
     let token = tokens.issue(TokenClaims {

@@ -1,12 +1,14 @@
 //! Tokens: those of service accounts, bootstrap tokens, and the audit log of requests.
 
+use std::time::Duration;
+
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http::{HeaderValue, Method, header};
 use serde_json::{Value, json};
 
 use super::{Cluster, PODS, pod, poll};
-use crate::auth::ConnectionIdentity;
+use crate::auth::{ConnectionIdentity, TokenClaims};
 use crate::{AuditConfig, AuditFormat, AuthenticationConfig, Config, User};
 
 const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
@@ -75,6 +77,28 @@ async fn tokens_live_as_long_as_what_they_are_bound_to() {
     poll::until(async || cluster.user_of(&token).await.is_none()).await;
     cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();
     assert!(cluster.user_of(&token).await.is_none(), "the new account has another uid");
+}
+
+#[tokio::test]
+async fn only_the_extended_token_of_a_pod_outlives_the_longest_expiration() {
+    for (is_extended, life_in_pod) in [(true, 365 * 24 * 3600), (false, 3607)] {
+        let mut config = config();
+        config.authentication.max_token_expiration = Duration::from_secs(7200);
+        config.authentication.extend_token_expiration = is_extended;
+        let cluster = Cluster::with(config).await;
+        cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();
+        let mut running = pod("p");
+        running["spec"]["serviceAccountName"] = json!("robot");
+        cluster.post(PODS, running).await.ok();
+
+        let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": "p"});
+        for (requested, life) in [(3607, life_in_pod), (9000, 7200)] {
+            let (token, _) = cluster.token(json!({"boundObjectRef": bound, "expirationSeconds": requested})).await;
+            let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1).unwrap()).unwrap();
+            let claims: TokenClaims = serde_json::from_slice(&payload).unwrap();
+            assert_eq!(claims.exp.unwrap() - claims.iat.unwrap(), life);
+        }
+    }
 }
 
 #[tokio::test]

@@ -167,7 +167,7 @@ pub const FLAGS: &[Flag] = &[
     flag(Authentication, "service-account-jwks-uri", Text, "", Same, "URL of the key set in the discovery document."),
     flag(Authentication, "service-account-key-file", Texts, "", Same, "Public keys, private keys or certificates that verify ServiceAccount tokens, PEM."),
     flag(Authentication, "service-account-lookup", Bool, "true", Nothing, "Checks that the ServiceAccount of a token exists; always done."),
-    flag(Authentication, "service-account-max-token-expiration", Duration, "0s", Same, "Longest life of a token."),
+    flag(Authentication, "service-account-max-token-expiration", Duration, "0s", Same, "Longest life of a token, unless --service-account-extend-token-expiration extends it."),
     flag(Authentication, "token-auth-file", Text, "", Same, "File with a static token, user, UID and groups on each line."),
 
     flag(Authorization, "authorization-config", Text, "", Same, "File with an AuthorizationConfiguration; changes take effect without a restart."),

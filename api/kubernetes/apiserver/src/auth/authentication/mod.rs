@@ -115,6 +115,12 @@ impl Authenticator {
             Some(socket) => Some(ServiceAccountTokens::connect(cluster, socket).await?),
             None => ServiceAccountTokens::new(config)?,
         };
+        if config.extend_token_expiration && !config.max_token_expiration.is_zero() {
+            tracing::warn!(
+                "tokens in pods can outlive --service-account-max-token-expiration; to prevent that, set \
+                 --service-account-extend-token-expiration=false"
+            );
+        }
         let given = &config.api_audiences;
         let audiences = if given.is_empty() { &config.service_account_issuers } else { given };
         Ok(Authenticator {

@@ -48,7 +48,7 @@ pub struct ServiceAccountTokens {
     own: RwLock<KeySet>,
     /// Takes the place of the keys and the signer.
     pub external: Option<Arc<ExternalSigner>>,
-    /// Longest life of a new token; zero if there is no limit.
+    /// Longest life that a request for a token is granted; zero if there is no limit.
     pub max_life: Duration,
 }
 

@@ -138,11 +138,16 @@ fn check_names(request: &ApiRequest<'_>, body: &Value, account: &Value) -> ApiRe
     }
     let given = metadata_text(body, "uid");
     let uid = metadata_text(account, "uid");
-    if !given.is_empty() && given != uid && features::enabled(Gate::TokenRequestServiceAccountUIDValidation) {
-        let why =
-            format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
+    if given.is_empty() || given == uid {
+        return Ok(());
+    }
+    let why = format!("the UID in the token request ({given}) does not match the UID of the service account ({uid})");
+    let gate = Gate::TokenRequestServiceAccountUIDValidation;
+    if features::enabled(gate) {
         return Err(StatusError::conflict_kind(GROUP, KIND, &target.name, &why));
     }
+    let name = gate.name();
+    request.notes.warn(format!("{why} but {name} is not enabled. In the future, this will return a conflict error"));
     Ok(())
 }
 

@@ -102,6 +102,16 @@ async fn only_the_extended_token_of_a_pod_outlives_the_longest_expiration() {
 }
 
 #[tokio::test]
+async fn a_wrong_uid_causes_a_warning_where_it_is_not_refused() {
+    let features = crate::FeatureGates::new(33, &[].into()).unwrap();
+    let cluster = Cluster::with(Config { version: (1, 33, 0), features, ..config() }).await;
+    cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();
+    let reply = cluster.post(&format!("{ACCOUNTS}/robot/token"), json!({"metadata": {"uid": "1"}, "spec": {}})).await;
+    assert!(reply.headers[header::WARNING].to_str().unwrap().contains("token request (1) does not match"));
+    reply.ok();
+}
+
+#[tokio::test]
 async fn token_requests_are_checked() {
     let cluster = Cluster::with(config()).await;
     cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();

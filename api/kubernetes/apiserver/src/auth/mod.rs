@@ -16,7 +16,8 @@ pub mod user;
 
 pub use access_control::AccessControl;
 pub use authentication::{
-    Authenticator, BoundObject, CertificateCheck, ClientCertificate, ConnectionIdentity, KubernetesClaims, TokenClaims,
+    Authenticator, BoundObject, CertificateCheck, ClientCertificate, ConnectionIdentity, KubernetesClaims,
+    OutdatedToken, TokenClaims,
 };
 pub use authorizer::{Attributes, Authorizer, Decision, ResourceAttributes};
 pub use chain::AuthorizerChain;

@@ -20,6 +20,7 @@ use super::presentation::{self, Presentation};
 use super::{ServerState, diagnosis, fairness, health, offload, recovery};
 use crate::aggregator::{self, ForwardedRequest};
 use crate::audit::{AUDIT_ID, AuditTrail, identify};
+use crate::auth::OutdatedToken;
 use crate::auth::impersonation::{self, Impersonated};
 use crate::auth::request::attributes;
 use crate::handlers::dispatch;
@@ -76,6 +77,9 @@ pub async fn answer(
         permit: None,
         delivery,
     };
+    if let Some(token) = exchange.parts.extensions.get::<OutdatedToken>() {
+        token.report(&exchange.notes);
+    }
     let features = gateway.cluster.config.features;
     let (answered, waited) = {
         let run = pin!(features.scope(exchange.run(info, body)));

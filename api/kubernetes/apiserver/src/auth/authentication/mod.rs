@@ -28,7 +28,9 @@ use crate::status::{ApiResult, StatusError};
 use request_header::RequestHeader;
 use static_tokens::StaticTokens;
 
-pub use service_account::{BoundObject, KubernetesClaims, ServiceAccountTokens, TokenClaims, service_account_groups};
+pub use service_account::{
+    BoundObject, KubernetesClaims, OutdatedToken, ServiceAccountTokens, TokenClaims, service_account_groups,
+};
 
 /// What a connection says about its client.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +79,7 @@ pub enum ClientCertificate {
 pub struct Authenticated {
     pub user: Arc<User>,
     pub audiences: Vec<String>,
+    pub outdated: Option<OutdatedToken>,
 }
 
 /// Why a token is refused. `None`: no authenticator knows tokens of this form.
@@ -173,7 +176,7 @@ impl Authenticator {
         &self,
         cluster: &ClusterState,
         connection: &ConnectionIdentity,
-        parts: &Parts,
+        parts: &mut Parts,
     ) -> ApiResult<Arc<User>> {
         let headers = &parts.headers;
         if connection.is_proxy
@@ -193,7 +196,12 @@ impl Authenticator {
         for token in bearer::tokens(headers).into_iter().flatten() {
             let reason = match token {
                 Ok(token) => match self.token(cluster, &token, &self.audiences).await {
-                    Ok(authenticated) => return Ok(authenticated.user),
+                    Ok(Authenticated { user, outdated, .. }) => {
+                        if let Some(outdated) = outdated {
+                            parts.extensions.insert(outdated);
+                        }
+                        return Ok(user);
+                    }
                     Err(reason) => reason,
                 },
                 Err(malformed) => Some(malformed.into()),
@@ -218,7 +226,7 @@ impl Authenticator {
         let mut refusal = None;
         if let Some(tokens) = &self.service_accounts {
             match tokens.authenticate(cluster, token, audiences, &self.audiences).await {
-                Ok((user, audiences)) => return Ok(Authenticated { user, audiences }),
+                Ok(authenticated) => return Ok(authenticated),
                 Err(reason) => refusal = reason,
             }
         }
@@ -247,7 +255,9 @@ impl Authenticator {
         }
         if let Some(webhook) = &self.webhook {
             match webhook.authenticate(token, audiences, &self.audiences).await {
-                Ok(Some((found, audiences))) => return Ok(Authenticated { user: user(found), audiences }),
+                Ok(Some((found, audiences))) => {
+                    return Ok(Authenticated { user: user(found), audiences, outdated: None });
+                }
                 other => reasons.extend(other.err()),
             }
         }
@@ -265,7 +275,7 @@ impl Authenticator {
         if audiences.is_empty() && !self.audiences.is_empty() {
             return Err(None);
         }
-        Ok(Authenticated { user, audiences })
+        Ok(Authenticated { user, audiences, outdated: None })
     }
 }
 

@@ -3,14 +3,15 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kelson_objects::Object;
 use kelson_objects::core::{Secret, ServiceAccount};
+use kelson_objects::{Object, json_view};
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::claims::TokenClaims;
+use super::outdated::OutdatedToken;
 use super::validate::service_account;
 use crate::User;
 use crate::cluster::ClusterState;
@@ -20,11 +21,26 @@ pub const ISSUER: &str = "kubernetes/serviceaccount";
 const INVALID_SINCE: &str = "kubernetes.io/legacy-token-invalid-since";
 const LAST_USED: &str = "kubernetes.io/legacy-token-last-used";
 
-/// The user of such a token.
+/// The Secrets that a service account lists.
+#[json_view]
+struct ListedSecrets {
+    secrets: Vec<Reference>,
+}
+
+#[json_view]
+struct Reference {
+    name: String,
+}
+
+/// The user of such a token, and what its requests report about it.
 ///
 /// # Errors
 /// Why it is no longer valid.
-pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str) -> Result<User, String> {
+pub async fn validate(
+    cluster: &ClusterState,
+    claims: &TokenClaims,
+    token: &str,
+) -> Result<(User, OutdatedToken), String> {
     let legacy = &claims.legacy;
     let required =
         [("namespace", &legacy.namespace), ("secretName", &legacy.secret), ("serviceAccountName", &legacy.name)];
@@ -48,6 +64,8 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str)
         return Err("Token does not match server's copy".into());
     }
     let account = cluster.read(&core.service_accounts, &legacy.namespace, &legacy.name).await.ok().flatten();
+    let listed = account.as_ref().and_then(|text| serde_json::from_slice::<ListedSecrets>(text).ok());
+    let is_generated = listed.is_some_and(|listed| listed.secrets.iter().any(|one| one.name == legacy.secret));
     let account = account.and_then(|text| serde_json::from_slice::<ServiceAccount>(&text).ok());
     let account = account.ok_or_else(|| format!("serviceaccounts {:?} not found", legacy.name))?;
     if account.metadata().deletion_timestamp().is_some() {
@@ -69,7 +87,7 @@ pub async fn validate(cluster: &ClusterState, claims: &TokenClaims, token: &str)
         ));
     }
     user.uid = legacy.uid.clone();
-    Ok(user)
+    Ok((user, OutdatedToken::Legacy { subject: claims.sub.clone(), secret: legacy.secret.clone(), is_generated }))
 }
 
 /// Labels the Secret with the day of its use, so that unused ones can be found.

@@ -6,6 +6,7 @@
 mod claims;
 mod discovery;
 mod legacy;
+mod outdated;
 mod validate;
 
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use sha2::{Digest, Sha256};
 
-use super::{Refusal, common};
+use super::{Authenticated, Refusal, common};
 use crate::auth::AuthenticationConfig;
 use crate::auth::rbac::quoted;
 use crate::cluster::ClusterState;
@@ -27,6 +28,7 @@ use crate::{Error, User};
 
 pub use claims::{BoundObject, KubernetesClaims, TokenClaims};
 pub use discovery::Discovery;
+pub use outdated::OutdatedToken;
 pub use validate::service_account_groups;
 
 /// Tokens whose signature is known to be right. When so many are, the oldest knowledge is given up as a whole.
@@ -243,7 +245,7 @@ impl ServiceAccountTokens {
         token: &str,
         wanted: &[String],
         ours: &[String],
-    ) -> Result<(Arc<User>, Vec<String>), Refusal> {
+    ) -> Result<Authenticated, Refusal> {
         let verified = match &self.external {
             // These keys change, so no verdict is kept.
             Some(external) => {
@@ -264,16 +266,17 @@ impl ServiceAccountTokens {
             )));
         }
         let now = clock::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs() as i64);
-        let user = if claims.iss == legacy::ISSUER {
-            Arc::new(Box::pin(legacy::validate(cluster, claims, token)).await?.authenticated())
+        let (user, outdated) = if claims.iss == legacy::ISSUER {
+            let (user, outdated) = Box::pin(legacy::validate(cluster, claims, token)).await?;
+            (Arc::new(user.authenticated()), Some(outdated))
         } else {
             validate::validate(cluster, claims, now).await?;
-            verified.user.clone()
+            (verified.user.clone(), OutdatedToken::stale(claims, now))
         };
         if verified.has_other_key {
             self.own.read().note_other_key(&user.name);
         }
-        Ok((user, shared))
+        Ok(Authenticated { user, audiences: shared, outdated })
     }
 
     fn verified(&self, token: &str) -> Result<Arc<VerifiedToken>, Refusal> {

@@ -11,7 +11,7 @@ from kubernetes.integration_sources import COMBINED, EXTENSIONS, KUBERNETES, fol
 from lib.checkout import KNOWN
 from lib.go_modules import Workspace
 from lib.go_tests import Batch, Package, Runner, argument_parser
-from lib.outcomes import PASSED, SKIPPED, KnownFailures
+from lib.outcomes import PASSED, SKIPPED, KnownFailures, rows
 from lib.releases import UPSTREAM
 
 # Most tests wait for polls and timers, so several share a core.
@@ -23,7 +23,7 @@ WITH_STORE = """
 etcd --data-dir="$TMPDIR/store" --unsafe-no-fsync=true --listen-peer-urls=http://127.0.0.1:0 --log-level=error \\
   --listen-client-urls=http://127.0.0.1:2379 --advertise-client-urls=http://127.0.0.1:2379 &
 until (: <>/dev/tcp/127.0.0.1/2379) 2>/dev/null; do kill -0 $! || exit; sleep 0.05; done
-"$@"
+"$@" -test.skip="$KELSON_SKIP"
 kill $! && wait
 times
 """
@@ -75,6 +75,17 @@ def packages(workspace: Workspace) -> list[Package]:
     return found
 
 
+def left_out_cases(package: Package) -> str:
+    """Returns the pattern for `-test.skip`, in which each level of a name has an expression of its own."""
+    patterns = []
+    for entry, _ in rows(KNOWN / "integration-cases.txt"):
+        name, _, case = entry.partition(" ")
+        if name == package.name:
+            levels = [".*".join(map(re.escape, level.split("*"))) for level in case.split("/")]
+            patterns.append("/".join(f"^{level}$" for level in levels))
+    return "|".join(patterns)
+
+
 def main() -> bool:
     options = argument_parser(__doc__, seconds=600, jobs=JOBS).parse_args()
     runner = IntegrationRunner(options)
@@ -94,6 +105,7 @@ def main() -> bool:
     for package in packages(workspace):
         if re.search(options.packages, package.name):
             variables = [f"KELSON_PACKAGE={package.name}", f"KELSON_KEYS={options.results}/keys"]
+            variables.append(f"KELSON_SKIP={left_out_cases(package)}")
             prefix = ["env", *variables, "bash", "-c", WITH_STORE, "bash"]
             for test in runner.pending(package):
                 batches = serial if needs_idle_machine(f"{package.name} {test}") else parallel

@@ -9,6 +9,7 @@ import shutil
 from collections import defaultdict
 from pathlib import Path
 
+from kubernetes import integration_access
 from lib.go_modules import Workspace, replace_once
 from lib.releases import UPSTREAM
 
@@ -16,7 +17,7 @@ KUBERNETES, EXTENSIONS = "k8s.io/kubernetes", "k8s.io/apiextensions-apiserver"
 
 # Folders below test/integration whose tests reach no API server or controller that Kelson replaces.
 LEFT_OUT = re.compile(
-    r"(scheduler|scheduler_perf|volumescheduling|dra|ipamperf|logs|kubelet|cloudprovider|controllermanager|serving"
+    r"(scheduler|scheduler_perf|volumescheduling|dra|ipamperf|logs|kubelet|cloudprovider|controllermanager"
     r"|openshift|objectmeta|metrics/nativehistograms)(/|$)"
 )
 
@@ -234,6 +235,9 @@ def adapt_tests(tests: Path) -> None:
     # With all alpha gates the clients send CBOR, which Kelson does not accept.
     replace_once(tests / "apiserver/apidefinitions/helper.go", "AllAlpha=true,", "")
     replace_once(tests / "pods/pods_test.go", r"test\.featureOverrides\)\n\t+\}$", r"\g<0>" + SERVER_FOR_CASE)
+    # The test needs a deprecated API, and keeps one of 1.36 alive with a variable that is meant for tests.
+    removed_api = r'"--runtime-config=%s=true", networkingv1beta1.SchemeGroupVersion\)'
+    replace_once(tests / "metrics/metrics_test.go", removed_api, r'\g<0>, "--emulated-version=1.36"')
 
     # These tests expect the hash of the server's host name in metrics. external.go gives the process that name.
     for name in ("oidc/oidc", "cel/static_policy", "admissionwebhook/static_manifest"):
@@ -279,7 +283,8 @@ def combine(kubernetes: Path, names: list[str]) -> None:
 
 
 def prepare(workspace: Workspace) -> None:
-    sources = [Path(__file__), *sorted((UPSTREAM / "external").glob("*.go"))]
+    sources = [Path(__file__), Path(integration_access.__file__)]
+    sources += sorted([*UPSTREAM.glob("external/*.go"), *integration_access.ADDITIONS.rglob("*.go")])
     stamp = "".join(file.read_text() for file in sources)
     if workspace.is_current(stamp):
         return
@@ -289,6 +294,7 @@ def prepare(workspace: Workspace) -> None:
     redirect_servers(kubernetes)
     redirect_controllers(kubernetes)
     adapt_tests(kubernetes / "test/integration")
+    integration_access.adapt_access(kubernetes / "test/integration")
     combine(kubernetes, folders(kubernetes, "_test.go"))
     # Files of Go modules lose their permissions.
     (kubernetes / "test/integration/client/testdata/exec-plugin.sh").chmod(0o755)

@@ -26,8 +26,10 @@ const LONG_QUEUE: usize = 10_000;
 const WARNING_RESERVE: usize = 1_000;
 /// Least time per event of that queue in the long run, so that work goes before reports of it.
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
-/// Longest message, in bytes, that the API accepts.
+/// Longest message, in bytes, as in the API `events.k8s.io`.
 const MAX_MESSAGE: usize = 1_024;
+/// The same for a warning with limits for each object. It can be the only place that shows why admission has refused.
+const MAX_WARNING: usize = 8_192;
 
 /// Tokens that refill over time: what bounds the rate of writes.
 struct Bucket {
@@ -114,13 +116,17 @@ impl Recorder {
         // The rate is in real time, so that an advance of the clock is not slowed down by Events.
         let real_time = SystemTime::now();
         let is_queued = self.shared.bucket.as_ref().is_none_or(|bucket| bucket.lock().take(real_time)) && {
-            let message = message[..message.floor_char_boundary(MAX_MESSAGE)].to_string();
+            let message = message[..message.floor_char_boundary(self.max_message(kind))].to_string();
             let entry = Entry::new(regarding.clone(), kind, reason, message, crate::clock::now());
             self.enqueue(Entry { host: host.to_string(), real_time, ..entry })
         };
         if !is_queued {
             self.shared.dropped.fetch_add(1, Ordering::Relaxed);
         }
+    }
+
+    fn max_message(&self, kind: &str) -> usize {
+        if kind == "Warning" && self.shared.bucket.is_none() { MAX_WARNING } else { MAX_MESSAGE }
     }
 
     /// Returns whether the limits have let an entry pass.
@@ -137,7 +143,7 @@ impl Recorder {
         let mut correlator = shared.correlator.lock();
         if is_per_object {
             correlator.combine(&mut entry);
-            entry.message.truncate(entry.message.floor_char_boundary(MAX_MESSAGE));
+            entry.message.truncate(entry.message.floor_char_boundary(self.max_message(entry.kind)));
         }
         correlator.count(&mut entry);
         let has_room = entry.kind == "Warning" || queue.capacity() > WARNING_RESERVE;
@@ -183,6 +189,28 @@ mod tests {
         assert_eq!(event["message"].as_str().unwrap().len(), 1_024);
         let again = seen.recv().await.unwrap();
         assert_eq!((&again["count"], &again["message"]), (&json!(2), &Value::Null), "a repeated event is counted");
+    }
+
+    /// Has no connection for the first request.
+    struct Restarting(AtomicU64, Collector);
+
+    #[async_trait::async_trait]
+    impl Transport for Restarting {
+        async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+            if self.0.fetch_add(1, Ordering::Relaxed) == 0 { Err("refused".into()) } else { self.1.call(request).await }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_long_warning_is_written_whole_after_a_failed_connection() {
+        let (sender, mut seen) = mpsc::unbounded_channel();
+        let transport = Restarting(AtomicU64::new(0), Collector(sender));
+        let recorder = Recorder::per_object(Client::new(Arc::new(transport), "test"), "tester");
+        let regarding = ObjectReference { name: "web".into(), namespace: "shop".into(), ..Default::default() };
+        let reason = "a".repeat(3_000);
+        recorder.event(&regarding, "Warning", "FailedCreate", &reason);
+        drop(recorder);
+        assert_eq!(seen.recv().await.unwrap()["message"], reason);
     }
 
     #[tokio::test]

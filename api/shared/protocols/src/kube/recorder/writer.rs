@@ -29,6 +29,11 @@ const SAVED_TIME: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which events are dropped after a full store has refused one.
 const FULL_STORE_PAUSE: Duration = Duration::from_secs(1);
+/// Attempts to write an event while the server cannot be reached. They take two minutes, as in client-go.
+const ATTEMPTS: usize = 19;
+/// The pause after a failed connection doubles from the first to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
 /// Ends the collection of batches.
 #[derive(Default)]
@@ -96,7 +101,7 @@ impl Writer {
             let is_urgent = flush.is_requested.is_cancelled() || crate::clock::is_held();
             let Some(tick) = pacer.next_tick(PERIOD, now).or(is_urgent.then_some(now)) else {
                 pacer.count(1, now);
-                self.write(&first).await;
+                self.write(&first, flush).await;
                 continue;
             };
             let mut batch = vec![first];
@@ -113,7 +118,7 @@ impl Writer {
             for round in rounds(&batch) {
                 let mut writes = Vec::with_capacity(round.len());
                 for entry in round {
-                    writes.push(self.write(entry));
+                    writes.push(self.write(entry, flush));
                 }
                 join_all(writes).await;
             }
@@ -130,7 +135,23 @@ impl Writer {
         }
     }
 
-    async fn write(&self, entry: &Entry) {
+    async fn write(&self, entry: &Entry, flush: &Flush) {
+        let mut pause = FIRST_PAUSE;
+        for _ in 0..ATTEMPTS {
+            let Err(error) = self.send(entry).await else { return };
+            self.pause_if_store_is_full(&error);
+            tracing::debug!(%error, reason = entry.reason, "event not recorded");
+            if !matches!(error, ApiError::Transport(_))
+                || flush.is_requested.run_until_cancelled(sleep_until(Instant::now() + pause)).await.is_none()
+            {
+                return;
+            }
+            pause = LONGEST_PAUSE.min(pause * 2);
+        }
+    }
+
+    /// A repetition has no further effect: the name and the count belong to the entry.
+    async fn send(&self, entry: &Entry) -> Result<(), ApiError> {
         let client = &self.client;
         let namespace = entry.namespace();
         let name = entry.name();
@@ -141,16 +162,12 @@ impl Writer {
                 false => json!({"count": entry.count, "lastTimestamp": last}),
             };
             let patched = client.patch::<IgnoredAny>(&Gvr::EVENTS, namespace, &name, "", PatchKind::Merge, &patch);
-            let patched = patched.await.inspect_err(|error| self.pause_if_store_is_full(error));
-            if !patched.is_err_and(|error| error.is_not_found()) {
-                return;
+            let patched = patched.await;
+            if !patched.as_ref().is_err_and(ApiError::is_not_found) {
+                return patched.map(drop);
             }
         }
-        let created = client.create::<IgnoredAny>(&Gvr::EVENTS, namespace, &entry.render(self.component, &name)).await;
-        if let Err(error) = created {
-            self.pause_if_store_is_full(&error);
-            tracing::debug!(%error, reason = entry.reason, "event not recorded");
-        }
+        client.create::<IgnoredAny>(&Gvr::EVENTS, namespace, &entry.render(self.component, &name)).await.map(drop)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kelson_wire::kube::{Client, Recorder};
+use kelson_wire::kube::Recorder;
 use parking_lot::Mutex;
 
 use crate::binding::DEFAULT_SCHEDULER;
@@ -13,11 +13,11 @@ use crate::view::PodView;
 pub struct ProfileRecorders(Vec<(&'static str, Recorder)>);
 
 impl ProfileRecorders {
-    /// `per_second` is the maximum rate of each profile.
-    pub fn new(client: &Client, profiles: &[ProfileSettings], per_second: u32) -> ProfileRecorders {
+    /// `recorder` creates the one for a profile's name.
+    pub fn new(profiles: &[ProfileSettings], recorder: impl Fn(&'static str) -> Recorder) -> ProfileRecorders {
         let others = profiles.iter().map(|profile| &*profile.core.name).filter(|name| *name != DEFAULT_SCHEDULER);
         let names = std::iter::once(DEFAULT_SCHEDULER).chain(others.map(interned));
-        ProfileRecorders(names.map(|name| (name, Recorder::new(client.clone(), name, per_second))).collect())
+        ProfileRecorders(names.map(|name| (name, recorder(name))).collect())
     }
 
     /// Records an event of a pod under the name of a scheduler.

@@ -15,7 +15,7 @@ use futures_util::FutureExt;
 use kelson_sched::{DeviceReservation, PodId};
 use kelson_wire::clock;
 use kelson_wire::clock::activity::Busy;
-use kelson_wire::kube::{ApiError, Client, Keyed};
+use kelson_wire::kube::{ApiError, Client, Keyed, Recorder};
 use rustc_hash::FxHashMap;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
@@ -41,8 +41,6 @@ use crate::{binder, devices};
 
 /// Maximum rate of `Scheduled` events, per second.
 const SCHEDULED_EVENTS: u32 = 20;
-/// Maximum rate of `FailedScheduling` events, per second.
-const FAILED_EVENTS: u32 = 20;
 /// Maximum size of a batch that is scheduled on the async thread. Larger ones run on a blocking thread.
 const SMALL_BATCH: usize = 256;
 /// Pause after a pass over the pods in backoff, as a multiple of its duration.
@@ -119,6 +117,7 @@ pub struct Driver {
     /// At most one task, which returns the queues whose status it could not write.
     queue_statuses: JoinSet<Vec<Arc<str>>>,
     scheduled_events: ProfileRecorders,
+    /// Of failures and preemptions. They are limited for each pod.
     failed_events: ProfileRecorders,
     /// Earliest time of the next pass over the pods in backoff.
     next_backoff_pass: clock::Instant,
@@ -153,8 +152,12 @@ impl Driver {
             records: JoinSet::new(),
             group_conditions: JoinSet::new(),
             queue_statuses: JoinSet::new(),
-            scheduled_events: ProfileRecorders::new(&client, &settings.config.profiles, SCHEDULED_EVENTS),
-            failed_events: ProfileRecorders::new(&client, &settings.config.profiles, FAILED_EVENTS),
+            scheduled_events: ProfileRecorders::new(&settings.config.profiles, |name| {
+                Recorder::new(client.clone(), name, SCHEDULED_EVENTS)
+            }),
+            failed_events: ProfileRecorders::new(&settings.config.profiles, |name| {
+                Recorder::per_object(client.clone(), name)
+            }),
             next_backoff_pass: clock::Instant::now(),
             reporting: FxHashMap::default(),
             sequence: 0,

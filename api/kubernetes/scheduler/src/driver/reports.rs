@@ -18,7 +18,7 @@ impl Driver {
         }
         self.metrics.queues.evicted(eviction.queue.as_deref(), eviction.cause);
         let message = eviction.event_message();
-        self.scheduled_events.record(&eviction.scheduler, &eviction.victim, "Normal", "Preempted", &message);
+        self.failed_events.record(&eviction.scheduler, &eviction.victim, "Normal", "Preempted", &message);
     }
 
     pub(super) fn on_condition_done(&mut self, answer: Result<(ConditionWrite, bool), JoinError>) {

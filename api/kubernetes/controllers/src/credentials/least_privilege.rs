@@ -77,7 +77,7 @@ impl Target<'_> {
 pub(super) struct LeastPrivilege {
     own: Arc<dyn Transport>,
     manager: Arc<dyn Transport>,
-    /// Method and resource of the requests that were forbidden, and succeeded in their other form.
+    /// Method and resource of the requests that were forbidden, and are authorized in their other form.
     forbidden: Mutex<FxHashSet<String>>,
     recent: Arc<RecentObjects>,
 }
@@ -102,15 +102,9 @@ impl LeastPrivilege {
         let is_known = self.forbidden.lock().contains(&key);
         if !is_known {
             let response = self.own.call(Request::from_parts(parts.clone(), body.clone())).await?;
-            if response.status() != StatusCode::FORBIDDEN {
-                return Ok(response);
-            }
             // Admission would refuse the other form too, and its reason is what the user needs.
-            let (head, body) = response.into_parts();
-            let body = collect(body).await?;
-            let status = serde_json::from_slice(&body).unwrap_or(Value::Null);
-            if FailureCause::of(403, Refusal::of(&status).message()) != Some(FailureCause::AccessDenied) {
-                return Ok(Response::from_parts(head, full(body)));
+            if let (response, false) = is_access_denied(response).await? {
+                return Ok(response);
             }
         }
         let response = if parts.method == Method::GET {
@@ -118,10 +112,11 @@ impl LeastPrivilege {
         } else {
             self.update(parts, target, &body).await?
         };
+        let (response, is_denied) = is_access_denied(response).await?;
         let mut forbidden = self.forbidden.lock();
-        if response.status() == StatusCode::FORBIDDEN {
+        if is_denied {
             forbidden.remove(&key);
-        } else if response.status().is_success() && forbidden.len() < MAX_FORBIDDEN {
+        } else if forbidden.len() < MAX_FORBIDDEN {
             forbidden.insert(key);
         }
         Ok(response)
@@ -226,6 +221,18 @@ impl Transport for LeastPrivilege {
         let is_watch = parts.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
         Ok(if is_watch { response.map(|body| self.recent.clone().tap(target.resource, body)) } else { response })
     }
+}
+
+/// Returns the response, and whether authorization has refused the request.
+async fn is_access_denied(response: Response<Body>) -> Result<(Response<Body>, bool), BoxError> {
+    if response.status() != StatusCode::FORBIDDEN {
+        return Ok((response, false));
+    }
+    let (head, body) = response.into_parts();
+    let body = collect(body).await?;
+    let status = serde_json::from_slice(&body).unwrap_or(Value::Null);
+    let is_denied = FailureCause::of(403, Refusal::of(&status).message()) == Some(FailureCause::AccessDenied);
+    Ok((Response::from_parts(head, full(body)), is_denied))
 }
 
 /// Returns a request with the headers of another one.

@@ -35,6 +35,23 @@ fn the_variable_adds_controllers_scheduler_and_nodes() {
 
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}});
     runtime.block_on(client.create::<Value>(&Gvr::NAMESPACES, "", &namespace)).expect("a namespace");
+    // It refuses the pods of a controller that counts as an administrator.
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"], "operations": ["CREATE"]});
+    let check = json!({"expression": "!('system:masters' in request.userInfo.groups)"});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [check]});
+    let binding = json!({"policyName": "accounts", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        let gvr = Gvr { group: "admissionregistration.k8s.io", resource: plural, ..Gvr::NAMESPACES };
+        let object = json!({"metadata": {"name": "accounts"}, "spec": spec});
+        runtime.block_on(client.create::<Value>(&gvr, "", &object)).expect("a policy or its binding");
+    }
+    poll::until("the policy applies", START, || {
+        let pod = json!({"metadata": {"generateName": "a"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+        match runtime.block_on(client.create::<Value>(&Gvr::PODS, "shop", &pod)) {
+            Err(error) if error.to_string().contains("system:masters") => Ok(()),
+            other => Err(other),
+        }
+    });
     let labels = json!({"app": "web"});
     let template = json!({"metadata": {"labels": labels}, "spec": {"containers": [{"name": "web", "image": "nginx"}]}});
     let deployment = json!({

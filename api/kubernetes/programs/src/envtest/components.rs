@@ -25,6 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// What `KELSON_ENVTEST` asks for.
 pub struct Components {
     controllers: Option<kelson_controllers::Config>,
+    /// Further groups of the controllers' accounts.
+    account_groups: &'static [&'static str],
     has_scheduler: bool,
     nodes: Option<kelson_nodesim::Config>,
     gates: FeatureGates,
@@ -61,7 +63,18 @@ impl Components {
         let (major, minor, patch) = config.version;
         let emulated = KubernetesVersion::of_minor(gates.emulated_minor()).filter(|emulated| emulated.minor != minor);
         let kubelet_version = emulated.map_or(format!("{major}.{minor}.{patch}"), |emulated| emulated.to_string());
-        Ok(Some(Components { controllers, has_scheduler: selection.has_scheduler, nodes, gates, kubelet_version }))
+        // Only RBAC has default roles for the accounts. With it, a policy that exempts administrators applies to them.
+        let has_rbac = config.authorization_file.is_none()
+            && config.authorization_modes.contains(&kelson_kube::AuthorizationMode::Rbac);
+        let account_groups: &[&str] = if has_rbac { &[] } else { &["system:masters"] };
+        Ok(Some(Components {
+            controllers,
+            account_groups,
+            has_scheduler: selection.has_scheduler,
+            nodes,
+            gates,
+            kubelet_version,
+        }))
     }
 
     /// Starts them as some of `tasks`, and waits until the nodes are Ready.
@@ -77,7 +90,7 @@ impl Components {
         if let Some(config) = self.controllers {
             let client = client("system:kube-controller-manager", "kube-controller-manager");
             let features = features::controller_features(self.gates);
-            let accounts = controller_accounts(gateway, &["system:masters"]);
+            let accounts = controller_accounts(gateway, self.account_groups);
             let running = kelson_controllers::run_in_process(client, accounts, config, features, tasks.token());
             start_task(tasks, "controllers", running);
         }

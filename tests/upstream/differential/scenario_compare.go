@@ -69,6 +69,10 @@ func compareResponse(what string, reference, kelson any) (found []difference, is
 		signature := fmt.Sprintf("code %s for %s of %s", status(kelson), status(reference), what)
 		return []difference{{signature, encode(reference), encode(kelson)}}, false
 	}
+	// A refusal can lack the warning about a deprecated version.
+	if expected, actual := listAt(reference, "warnings"), listAt(kelson, "warnings"); len(expected) != len(actual) && at(reference, "reason") == nil {
+		found = append(found, difference{"number of warnings of " + what, encode(expected), encode(actual)})
+	}
 	for _, class := range []string{"message", "warning"} {
 		if detail := firstUnshared(texts(reference, class+"s"), texts(kelson, class+"s")); detail != "" {
 			found = append(found, difference{class + " " + detail, encode(at(reference, class+"s")), encode(at(kelson, class+"s"))})
@@ -166,7 +170,7 @@ func unlike(s stage, position int, expected []judged, kelson judged) (shared []d
 	return shared
 }
 
-// common returns the differences that at least half of the actual runs have.
+// common returns the differences that at least half of the actual runs have, and all that a hand-over has done.
 func common(s stage, position int, expected, actual []judged) (found []difference) {
 	runs := map[string]int{}
 	for _, kelson := range actual {
@@ -174,7 +178,12 @@ func common(s stage, position int, expected, actual []judged) (found []differenc
 		for _, d := range unlike(s, position, expected, kelson) {
 			if !seen[d.signature] {
 				seen[d.signature] = true
-				if runs[d.signature]++; runs[d.signature] == (len(actual)+1)/2 {
+				needed := (len(actual) + 1) / 2
+				if strings.HasPrefix(d.signature, "hand-over ") {
+					// It compares a run with itself, so Kubernetes' chance does not explain a rare one.
+					needed = 1
+				}
+				if runs[d.signature]++; runs[d.signature] == needed {
 					found = append(found, d)
 				}
 			}

@@ -42,6 +42,21 @@ fn a_server_has_the_metrics_of_each_component_although_a_default_port_is_taken()
         });
     }
 
+    let container = json!({"name": "c", "image": "i", "resources": {"limits": {"cpu": "500m", "memory": "0"}}});
+    let pod = json!({"metadata": {"name": "web"}, "spec": {"schedulerName": "other", "containers": [container]}});
+    poll::until("the namespace has its account", START, || {
+        let (code, body) = cluster.send(&admin, "POST", "/api/v1/namespaces/default/pods", &pod);
+        if code == 201 { Ok(()) } else { Err(body) }
+    });
+    let (_, page) = get(&admin, SCHEDULER, "/metrics/resources");
+    let labels = r#"namespace="default",node="",pod="web",priority="0",resource="cpu",scheduler="other",unit="cores""#;
+    for kind in ["request", "limit"] {
+        assert_eq!(value(&page, &format!("kube_pod_resource_{kind}{{{labels}}}")), Some(0.5), "{page}");
+    }
+    assert_eq!(page.matches(r#"pod="web""#).count(), 2, "{page}");
+    assert_eq!(get(&worker, SCHEDULER, "/metrics/resources").0, 403);
+    assert_eq!(get(&admin, CONTROLLERS, "/metrics/resources").0, 404);
+
     let (_, page) = get(&admin, CONTROLLERS, "/metrics");
     let saved = value(&page, "kelson_server_last_backup_timestamp_seconds");
     assert!(saved > Some(0.0) && value(&page, RESTORABLE) == saved, "{page}");

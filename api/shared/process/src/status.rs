@@ -1,5 +1,7 @@
 //! Health and metrics of a component over HTTP.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -85,15 +87,21 @@ impl Client {
     /// The response to a request that may be answered.
     pub async fn answer(&self, method: &Method, path: &str, metrics: &Metrics) -> Response<Body> {
         match (method, path) {
-            (&Method::GET, "/metrics") => self.metrics(metrics).await,
+            (&Method::GET, "/metrics") => self.metrics(async { Ok::<_, Infallible>(metrics()) }).await,
             (&Method::GET, "/healthz" | "/livez" | "/readyz") => plain(StatusCode::OK, "ok"),
             (&Method::GET, _) => plain(StatusCode::NOT_FOUND, "404 page not found\n"),
             _ => plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n"),
         }
     }
 
-    async fn metrics(&self, metrics: &Metrics) -> Response<Body> {
-        let page = async { text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", metrics()) };
+    /// The response with a page of metrics, which is only collected when the client has room for it.
+    pub async fn metrics(&self, collect: impl Future<Output = Result<String, impl Display>>) -> Response<Body> {
+        let page = async {
+            match collect.await {
+                Ok(page) => text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", page),
+                Err(error) => plain(StatusCode::INTERNAL_SERVER_ERROR, &format!("{error}\n")),
+            }
+        };
         let send_timeout = ConnectionLimits::default().send_timeout;
 
         let response = self.budget.respond(&self.address.to_string(), true, send_timeout, page).await;

@@ -7,6 +7,7 @@ mod controller_manager;
 mod embedded;
 mod metrics;
 mod pages;
+mod pod_resources;
 mod profiling;
 pub(crate) mod scheduler;
 mod serving;
@@ -20,7 +21,7 @@ use anyhow::Result;
 pub use embedded::{check_controller_flag, check_scheduler_flag, controllers_config, scheduler_config};
 pub use metrics::{with_program_metrics, write_program_metrics};
 pub use profiling::enable_server_profiling;
-pub use serving::serve_embedded;
+pub use serving::{serve_embedded, serve_embedded_scheduler};
 use validate::check;
 
 pub use crate::features::{

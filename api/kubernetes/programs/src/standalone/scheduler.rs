@@ -75,8 +75,9 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let mut tasks = Tasks::default();
     let is_candidate = election.is_some();
     let metrics = settings.new_metrics();
-    scheduler::start(client, settings, metrics.clone(), std::future::ready(Ok(gates)), election, &mut tasks);
-    if let Some(server) = server {
+    scheduler::start(client.clone(), settings, metrics.clone(), std::future::ready(Ok(gates)), election, &mut tasks);
+    if let Some(mut server) = server {
+        server.pod_reader = Some(client);
         let state = metrics.clone();
         pages.readiness = Some(Arc::new(move || state.is_ready(is_candidate)));
         server.start(Arc::new(move || with_program_metrics(metrics.text())), pages, &mut tasks);

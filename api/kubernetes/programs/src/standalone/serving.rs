@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use kelson_common::file::replace_private;
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::{Authority, Identity, ServerTls, TlsOptions};
@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::access::Access;
 use super::metrics::MeasuredPages;
 use super::pages::Pages;
+use super::pod_resources;
 use crate::apiserver::files::pair;
 use crate::apiserver::serving::{key_exchange_groups, tls_options};
 use crate::flags::values::FlagValues;
@@ -36,6 +37,8 @@ pub struct SecureServer {
     listener: TcpListener,
     tls: ServerTls,
     access: Access,
+    /// Lists the pods for `/metrics/resources`. Only the scheduler has it.
+    pub pod_reader: Option<kelson_wire::kube::Client>,
 }
 
 /// What all connections share.
@@ -44,6 +47,7 @@ struct Routes {
     access: Access,
     metrics: Metrics,
     pages: Arc<MeasuredPages>,
+    pod_reader: Option<kelson_wire::kube::Client>,
 }
 
 impl SecureServer {
@@ -62,7 +66,7 @@ impl SecureServer {
         };
         let options = TlsOptions { is_http1_only: true, ..tls_options(values)? };
         let tls = ServerTls::with_groups(&identity(values)?, &clients, &options, &key_exchange_groups(values)?)?;
-        Ok(Some(SecureServer { listener: listen::on(address, "--secure-port")?, tls, access }))
+        Ok(Some(SecureServer { listener: listen::on(address, "--secure-port")?, tls, access, pod_reader: None }))
     }
 
     /// Starts to answer, as one of `tasks`.
@@ -71,11 +75,11 @@ impl SecureServer {
     }
 
     fn serve(self, own_metrics: Metrics, pages: Option<Pages>, tasks: &mut Tasks) {
-        let SecureServer { listener, tls, access } = self;
+        let SecureServer { listener, tls, access, pod_reader } = self;
         let pages = Arc::new(MeasuredPages::new(pages));
         let health = pages.clone();
         let metrics: Metrics = Arc::new(move || own_metrics() + &health.results());
-        let routes = Arc::new(Routes { tls, access, metrics, pages });
+        let routes = Arc::new(Routes { tls, access, metrics, pages, pod_reader });
         // A server can start its components again, and an open connection must not keep the earlier ones.
         let stop = tasks.token();
         let handle = move |stream, client| {
@@ -94,8 +98,20 @@ pub fn serve_embedded(
     metrics: Metrics,
     tasks: &mut Tasks,
 ) {
-    let server = SecureServer { listener, tls: tls.for_http1(), access: Access::delegated_to(reviewer) };
-    server.serve(metrics, None, tasks);
+    let access = Access::delegated_to(reviewer);
+    SecureServer { listener, tls: tls.for_http1(), access, pod_reader: None }.serve(metrics, None, tasks);
+}
+
+/// Like [`serve_embedded`], and also serves `/metrics/resources` with the pods that `reviewer` lists.
+pub fn serve_embedded_scheduler(
+    listener: TcpListener,
+    tls: &ServerTls,
+    reviewer: kelson_wire::kube::Client,
+    metrics: Metrics,
+    tasks: &mut Tasks,
+) {
+    let access = Access::delegated_to(reviewer.clone());
+    SecureServer { listener, tls: tls.for_http1(), access, pod_reader: Some(reviewer) }.serve(metrics, None, tasks);
 }
 
 /// Returns the certificate of the flags, that of `--cert-dir`, or a new one, which is kept in that directory.
@@ -134,9 +150,14 @@ async fn connection(stream: TcpStream, client: Client, routes: Arc<Routes>) {
         Box::pin(async move {
             match routes.access.check(user, &request).await {
                 Ok(()) if debug_pages::is_served(request.uri.path()) => debug_pages::answer(&request, body).await,
-                Ok(()) => match routes.pages.answer(&request) {
-                    Some(page) => page.map(full),
-                    None => client.answer(&request.method, request.uri.path(), &routes.metrics).await,
+                Ok(()) => match (routes.pages.answer(&request), &routes.pod_reader) {
+                    (Some(page), _) => page.map(full),
+                    (None, Some(reader))
+                        if request.method == Method::GET && request.uri.path() == pod_resources::PATH =>
+                    {
+                        client.metrics(pod_resources::page(reader)).await
+                    }
+                    (None, _) => client.answer(&request.method, request.uri.path(), &routes.metrics).await,
                 },
                 Err(status) => {
                     let mut response = Response::new(full(format!("{status}\n")));

@@ -17,7 +17,7 @@ use futures_util::future::join;
 use kelson_common::prometheus::TextWriter;
 use kelson_common::tasks::Tasks;
 use kelson_kube::pki::ServerTls;
-use kelson_programs::standalone::{serve_embedded, write_program_metrics};
+use kelson_programs::standalone::{serve_embedded, serve_embedded_scheduler, write_program_metrics};
 
 use crate::context::ServerContext;
 use crate::{member, progress};
@@ -59,7 +59,8 @@ pub async fn start(ports: MetricsPorts, context: &Arc<ServerContext>, tls: &Serv
             }
         };
         let server = context.clone();
-        serve_embedded(listener, tls, context.admin(), Arc::new(move || page(component, &server)), tasks);
+        let serve = if component == Component::Scheduler { serve_embedded_scheduler } else { serve_embedded };
+        serve(listener, tls, context.admin(), Arc::new(move || page(component, &server)), tasks);
         if let Some(reachable) = reachable_address(address.ip(), options.advertise) {
             published.push((component, SocketAddr::new(reachable, address.port())));
         }

@@ -55,11 +55,11 @@ class Project:
     def locate(self, module: str, release: str, download: Download) -> str:
         """Returns PATH@VERSION of a module in a release."""
         if module in self.libraries:
-            requirements = (download(self.locate(self.requirer, release, download)) / "go.mod").read_text()
-            found = re.search(rf"^\s*({re.escape(module)}(?:/v\d+)?) (v\S+)", requirements, re.MULTILINE)
-            if not found:
-                raise Unavailable(f"{self.requirer} of {release} does not require {module}")
-            return f"{found[1]}@{found[2]}"
+            for requirer in (self.requirer, self.modules[0]):
+                requirements = (download(self.locate(requirer, release, download)) / "go.mod").read_text()
+                if found := re.search(rf"^\s*({re.escape(module)}(?:/v\d+)?) (v\S+)", requirements, re.MULTILINE):
+                    return f"{found[1]}@{found[2]}"
+            raise Unavailable(f"{release} does not require {module}")
         if release.startswith("3."):
             return f"{module}/v3@v{release}"
         return f"{module}@v{release if module == 'k8s.io/kubernetes' else '0' + release[1:]}"
@@ -97,8 +97,8 @@ def from_proxy(module: str) -> Path:
 
 
 def code(lines: list[str]) -> list[str]:
-    """Drops empty lines, spacing, and line comments that cannot be inside a string."""
-    plain = (" ".join(re.sub(r"""^([^"`]*?)//.*""", r"\1", line).split()) for line in lines)
+    """Drops empty lines, spacing, and line comments that cannot be inside a string. Tags such as `+listType` stay."""
+    plain = (" ".join(re.sub(r"""^([^"`]*?)//(?! ?\+).*""", r"\1", line).split()) for line in lines)
     return [line for line in plain if line]
 
 
@@ -172,6 +172,8 @@ def main() -> None:
     first = arguments.first or project.reviewed
     if first[0] != arguments.last[0]:
         parser.error("both releases must be of Kubernetes, or both of etcd")
+    if numbers(arguments.last) < numbers(first):
+        parser.error(f"{arguments.last} is older than {first}: name an earlier release with --from, or FROM for make")
     if gaps := report(project, first, arguments.last, arguments.diff, from_proxy):
         sys.exit("\n".join(["The list is incomplete.", *gaps]))
 

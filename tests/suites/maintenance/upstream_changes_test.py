@@ -8,7 +8,7 @@ import unittest
 from pathlib import Path
 
 from lib.checkout import REPOSITORY
-from maintenance.upstream_changes import Project, Unavailable, numbers, proxies_only, read_table, report
+from maintenance.upstream_changes import Project, Unavailable, code, numbers, proxies_only, read_table, report
 
 # The crates of the control plane that replace no package of Kubernetes' servers or of etcd.
 OWN_CRATES = {"api/kubernetes/chaos", "api/kubernetes/compose", "api/kubernetes/kubectl", "api/store/follow"}
@@ -79,6 +79,9 @@ class ComparisonTest(unittest.TestCase):
         ]
         lines, found = self.compare("1.37.1", "1.37.2")
         self.assertEqual((lines[-1], found), ("2 files changed from 1.37.1 to 1.37.2", gaps))
+
+    def test_a_tag_counts_as_code(self) -> None:
+        self.assertEqual(code(["\t// Ports.", "\t// +listType=map"]), ["// +listType=map"])
 
     def test_no_repository_is_cloned(self) -> None:
         self.assertEqual(proxies_only("https://a|https://b,direct\n"), "https://a,https://b")

@@ -1,4 +1,4 @@
-"""Runs Kubernetes' integration tests of the scheduler, with Kelson's scheduler or kube-scheduler as a process."""
+"""Runs Kubernetes' integration tests of the scheduler, volumes and devices, with Kelson's programs or Kubernetes'."""
 
 import argparse
 import re
@@ -28,7 +28,14 @@ exec {kelson} "$@"
 """
 ALPHA_GATES = ["TaintTolerationComparisonOperators"]
 # The tests of these gates run only with kube-scheduler.
-REFERENCE_GATES = ["CompositePodGroup", "InPlacePodVerticalScalingSchedulerPreemption"]
+REFERENCE_GATES = [
+    "CompositePodGroup",
+    "DRADeviceCompatibilityGroups",
+    "DRAResourcePoolStatus",
+    "InPlacePodVerticalScalingSchedulerPreemption",
+]
+# The parallel cases of dra mostly wait. By default only one would run on each core.
+DEVICE_TEST_THREADS = 16
 
 
 def leaves(outcomes: dict[str, str]) -> dict[str, str]:
@@ -65,11 +72,15 @@ class SchedulerRunner(Runner):
             return {f"{package.name} {test}": SKIPPED}
         pattern = "|".join(one.pattern for one in self.left_out.patterns.values())
         variables = [f"KELSON_PACKAGE={package.name}", f"KELSON_KEYS={self.options.results}/keys"]
+        if package.name.startswith("dra/"):
+            variables.append(f"GOMAXPROCS={DEVICE_TEST_THREADS}")
         prefix = ["env", *variables, f"KELSON_LEFT_OUT={pattern}", "bash", "-c", WITH_STORE, "bash"]
         found = self.execute(package, [test], prefix)
         log = (self.folder / package.name / f"{test}.log").read_bytes()
+        # Some tests of volumes and devices need no scheduler.
+        program = b"kube-scheduler" if package.name.startswith("scheduler") else b"kube-apiserver"
         # After a panic the later subtests have not run, whatever the lists say of the earlier ones.
-        if b"\npanic: " in log or (PASSED in leaves(found).values() and b"starting kube-scheduler " not in log):
+        if b"\npanic: " in log or (PASSED in leaves(found).values() and b"starting %s " % program not in log):
             found[f"{test}/(ran_to_its_end_with_the_program)"] = FAILED
         return {f"{package.name} {name}": outcome for name, outcome in found.items()}
 

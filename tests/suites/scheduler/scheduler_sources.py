@@ -1,7 +1,8 @@
 """Edits a copy of Kubernetes' module for scheduler_integration.py and scheduler_perf.py.
 
 The scheduler inside a test starts a separate program instead of scheduling (tests/upstream/_scheduler). Checks of its
-memory become checks of the API or of the program's metrics, where these show the same.
+memory become checks of the API or of the program's metrics, where these show the same. The controllers of volumes and
+devices become programs too.
 """
 
 import re
@@ -15,6 +16,7 @@ from lib.releases import UPSTREAM
 
 # Files for the packages of test/integration. Go ignores the folder, in which they would not compile.
 ADDITIONS = UPSTREAM / "_scheduler"
+FOLDERS = ["dra", "scheduler", "volumescheduling"]
 PERF = "scheduler_perf"
 
 CONFIGURATION = """
@@ -112,6 +114,17 @@ if attempts := testutils.Attempts(testCtx); attempts != check.Attempts*len(check
 return nil
 """
 
+# The next scheduler can have another configuration, so it must not start before this one has ended.
+DEVICE_SCHEDULER = """
+inner, factory := util.StartScheduler(schedulerCtx, cfg, nil)
+scheduler.informerFactory = factory
+scheduler.cancel = func(cause string) { schedulerCtx.Cancel(cause); util.AwaitEnd(inner) }
+"""
+
+EVICTION = "_ = controller\nif err := runEvictionProgram(tCtx);"
+CLAIM_CONTROLLER = "_ = runResourceClaimController\nwg.Go(func() { runClaimProgram(tCtx) })"
+CREATED_CLAIMS = r"_, _ = \1" + "\nvalue, err := claimsFromTemplates(tCtx, adminAccess)"
+
 KEEPS_NOMINATIONS = "ClearingNominatedNodeNameAfterBinding, false"
 # These tests change a gate of a running API server. It starts with the value on which their checks depend.
 SERVER_GATES = [
@@ -131,7 +144,8 @@ def replace_all(file: Path, pattern: str, replacement: str) -> None:
 def packages(kubernetes: Path) -> list[str]:
     """Returns the packages with the scheduler's tests, relative to test/integration."""
     root = kubernetes / "test/integration"
-    return sorted(str(file.parent.relative_to(root)) for file in root.glob("scheduler/**/main_*.go"))
+    mains = (file for folder in FOLDERS for file in root.glob(f"{folder}/**/main_*.go"))
+    return sorted(str(file.parent.relative_to(root)) for file in mains)
 
 
 def redirect_scheduler(kubernetes: Path) -> None:
@@ -149,7 +163,7 @@ def redirect_scheduler(kubernetes: Path) -> None:
     insert(util, start_of("InitTestAPIServer"), "SkipIfLeftOut(t)")
     insert(util, r"GenericAdmission.DisablePlugins = .*$", ADMISSION)
     # A test goes on when the program is ready.
-    for file in [util, *kubernetes.glob("test/integration/scheduler/**/*.go")]:
+    for file in [util, *(file for folder in FOLDERS for file in kubernetes.glob(f"test/integration/{folder}/**/*.go"))]:
         file.write_text(file.read_text().replace("go testCtx.Scheduler.Run(", "testCtx.Scheduler.Run("))
 
 
@@ -189,6 +203,32 @@ def observe_from_outside(tests: Path) -> None:
     replace_once(events, r"testBackoff := .*", "testBackoff := 5 * time.Second")
 
 
+def separate_binder(volumes: Path) -> None:
+    binding = volumes / "volume_binding_test.go"
+    replace_once(binding, r"\*persistentvolume.PersistentVolumeController", "*separateBinder")
+    replace_once(binding, r"persistentvolume.NewController", "newSeparateBinder")
+
+
+def adapt_device_tests(dra: Path) -> None:
+    setup, core = dra / "dra.go", dra / "core.go"
+    replace_once(setup, r"^\t_, scheduler.informerFactory = .*", DEVICE_SCHEDULER)
+    replace_once(setup, r"controller.Run\((claimControllerCtx), .*", r"_ = controller; runClaimProgram(\1)")
+    replace_once(dra / "device_taints.go", r"if err := controller.Run\(tCtx, .*\);", EVICTION)
+    replace_once(core, r"wg.Go\(runResourceClaimController\)", CLAIM_CONTROLLER)
+    replace_once(core, r"value, err := (testutil.GetCounterMetricValue\(.*)", CREATED_CLAIMS)
+
+    # A few servers are shared by all cases, so a case is not skipped by the start of its own.
+    for start in (r"^\t\ttCtx.Run\(name, .*\{$", r"^\t\ttCtx = tCtx.WithRESTConfig\(tCtx.RESTConfig\(\)\)$"):
+        insert(setup, start, "util.SkipIfLeftOut(tCtx)")
+    # The cases of the beta versions also run without their one alpha gate, whose field is dropped then.
+    gate = "features.DRADeviceCompatibilityGroups"
+    rest = r"(\n.*\n.*\n.*\n.*testPublishResourceSlices\(tCtx, false)"
+    replace_all(setup, rf"{gate}: true,{rest}", rf"\1, {gate}")
+    # One case ends at once if the keys of a driver's data get sorted. Its copy has sorted data, and checks the rest.
+    replace_all(setup, r'^(.*")ResourceClaimDeviceStatus(".*, true\).*)', r"\g<0>\n\1SortedDeviceStatus\2")
+    replace_once(dra / "resourceclaimstatus.go", r"Raw: \[\]byte\(", "Raw: driverData(tCtx, ")
+
+
 def shorten_setup(perf: Path) -> None:
     executor = perf / "executor.go"
     replace_all(executor, r"(?<=PollUntilContextTimeout\(tCtx, )1\*time.Second", "barrierInterval")
@@ -217,6 +257,8 @@ def prepare(workspace: Workspace) -> None:
     redirect_servers(kubernetes)
     redirect_scheduler(kubernetes)
     observe_from_outside(tests / "scheduler")
+    separate_binder(tests / "volumescheduling")
+    adapt_device_tests(tests / "dra")
     shorten_setup(tests / PERF)
     # Kelson serves DeviceClasses only as v1, which has the same fields.
     for template in (tests / PERF).glob("dra/templates/deviceclass-*.yaml"):

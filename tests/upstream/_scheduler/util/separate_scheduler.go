@@ -152,6 +152,11 @@ func separate(ctx context.Context, t ktesting.TB, client kubernetes.Interface, i
 	}
 }
 
+// AwaitEnd waits until the program of a scheduler whose context has ended can bind no more pods.
+func AwaitEnd(inner *scheduler.Scheduler) {
+	<-inner.SchedulingQueue.(*separateQueue).process.Ended
+}
+
 // UnschedulablePods returns the pods that stay without a node.
 func (q *separateQueue) UnschedulablePods() (pods []*v1.Pod) {
 	if q.process != nil {

@@ -83,8 +83,8 @@ impl Strategy {
 
     /// Whether a server with this version and these gates can serve the kind.
     pub fn is_available(&self, gates: &FeatureGates) -> bool {
-        let gate = self.beta.map_or(self.gate, |beta| beta.gate);
-        self.exists_in(gates.emulated_minor()) && gate.is_none_or(|gate| gates.is_on(gate))
+        let has_gate = self.gate.is_none_or(|gate| gates.is_on(gate));
+        self.exists_in(gates.emulated_minor()) && self.beta.map_or(has_gate, |beta| beta.is_available(gates))
     }
 }
 

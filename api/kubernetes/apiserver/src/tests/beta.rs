@@ -201,3 +201,41 @@ async fn no_pod_groups_are_served_before_1_37() {
     let group = cluster.get("/apis/scheduling.k8s.io").await.ok();
     assert_eq!(group["versions"], json!([{"groupVersion": "scheduling.k8s.io/v1", "version": "v1"}]));
 }
+
+#[tokio::test]
+async fn claims_and_slices_are_converted_between_their_three_versions() {
+    let cluster = with_beta(37, &[]).await;
+    let claims = |version: &str| format!("/apis/resource.k8s.io/{version}/namespaces/default/resourceclaims");
+    let claim = |requests: Value| json!({"metadata": {"name": "a"}, "spec": {"devices": {"requests": requests}}});
+    let listed = json!({"name": "b", "firstAvailable": [{"name": "c", "deviceClassName": "gpu"}]});
+    let admin = json!([{"name": "a", "deviceClassName": "gpu", "adminAccess": true}]);
+    cluster.post(&claims("v1beta1"), claim(admin)).await.fails_with(422, "admin access to devices requires");
+
+    let requests = json!([{"name": "a", "deviceClassName": "gpu"}, listed]);
+    let made = cluster.post(&claims("v1beta1"), claim(requests)).await.ok();
+    let exact = json!({"deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 1});
+    assert_eq!(made["spec"]["devices"]["requests"][0]["count"], 1);
+    assert_eq!(made["spec"]["devices"]["requests"][1]["deviceClassName"], "");
+    for version in ["v1", "v1beta2"] {
+        let found = cluster.get(&format!("{}/a", claims(version))).await.ok();
+        assert_eq!(found["spec"]["devices"]["requests"][0], json!({"name": "a", "exactly": exact}));
+        assert_eq!(found["spec"]["devices"]["requests"][1]["exactly"], Value::Null);
+    }
+
+    let slices = |version: &str| format!("/apis/resource.k8s.io/{version}/resourceslices");
+    let attributes = json!({"size": {"int": 4}});
+    let pool = json!({"name": "p", "resourceSliceCount": 1});
+    let spec =
+        json!({"driver": "a.io", "nodeName": "n", "pool": pool, "devices": [{"name": "d", "attributes": attributes}]});
+    cluster.post(&slices("v1beta2"), json!({"metadata": {"name": "a"}, "spec": spec})).await.ok();
+    let found = cluster.get(&format!("{}/a", slices("v1beta1"))).await.ok();
+    assert_eq!(found["spec"]["devices"], json!([{"name": "d", "basic": {"attributes": attributes}}]));
+}
+
+#[tokio::test]
+async fn the_beta_versions_of_devices_need_1_34() {
+    for (minor, code) in [(33, 404), (34, 200)] {
+        let cluster = with_beta(minor, &[Feature::DynamicResourceAllocation]).await;
+        assert_eq!(cluster.get("/apis/resource.k8s.io/v1beta1/deviceclasses").await.code, code);
+    }
+}

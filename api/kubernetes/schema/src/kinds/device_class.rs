@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::resource_slice::beta;
 use crate::features::Gate;
 use crate::strategy::{Generation, Strategy};
 use crate::table::{Column, Table};
@@ -11,7 +12,9 @@ use crate::validate::resources::is_extended;
 use crate::validate::{Errors, Path, format};
 use crate::versions::since;
 
-pub(crate) const STRATEGY: Strategy = Strategy {
+pub(crate) const STRATEGY: Strategy = Strategy { other_versions: &[beta::v1beta2(V1), beta::v1beta1(V1)], ..V1 };
+
+const V1: Strategy = Strategy {
     generation: Generation::Spec,
     returns_deleted: true,
     name_rule: format::subdomain_in_bytes,

@@ -3,7 +3,6 @@
 use kelson_wire::kube::timestamp;
 use serde_json::{Map, Value};
 
-use super::resource_slice::default_time;
 use crate::defaults::edit::keep_metadata;
 use crate::strategy::{Beta, Generation, Strategy};
 use crate::table::{Column, Table};
@@ -14,11 +13,7 @@ use crate::validate::{Errors, Path, conditions, devices, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy { since: 37, other_versions: &[BETA], conditional_updates: true, ..V1 };
 
-const BETA: Strategy = Strategy {
-    returns_deleted: true,
-    defaults: &[("DeviceTaint", default_time)],
-    ..V1.in_beta("resource.k8s.io/v1beta2", Beta::new(36, 39))
-};
+const BETA: Strategy = Strategy { returns_deleted: true, ..V1.in_beta("resource.k8s.io/v1beta2", Beta::new(36, 39)) };
 
 const V1: Strategy = Strategy {
     generation: Generation::Spec,

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::{Map, Value};
 use uuid::Uuid;
 
+use super::resource_slice::beta;
 use crate::defaults::edit::{keep_metadata, map_text, set_default, status_of};
 use crate::features::Gate;
 use crate::strategy::Strategy;
@@ -17,7 +18,15 @@ use crate::validate::storage::driver_name;
 use crate::validate::{Errors, Path, Reason, conditions, format, network, ratchet, scheduling};
 use crate::versions::since;
 
-pub(crate) const STRATEGY: Strategy = Strategy {
+pub(crate) const STRATEGY: Strategy = Strategy { other_versions: &[beta::v1beta2(V1), V1BETA1], ..V1 };
+
+const V1BETA1: Strategy = Strategy {
+    conversion: beta::CLAIM,
+    defaults: &[("DeviceRequest", default_beta_request), ("DeviceSubRequest", default_count)],
+    ..beta::v1beta1(V1)
+};
+
+const V1: Strategy = Strategy {
     returns_deleted: true,
     defaults: &[("DeviceSubRequest", default_count), ("ExactDeviceRequest", default_count)],
     prepare_status,
@@ -55,6 +64,14 @@ pub fn allocated(claim: &Value) -> &[Value] {
 fn default_count(request: &mut Map<String, Value>) {
     if matches!(map_text(request, "allocationMode"), "" | "ExactCount") {
         set_default(request, "count", 1);
+    }
+}
+
+/// A request without a class has subrequests, and no amount of its own.
+fn default_beta_request(request: &mut Map<String, Value>) {
+    if !map_text(request, "deviceClassName").is_empty() {
+        set_default(request, "allocationMode", "ExactCount");
+        default_count(request);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::resource_slice::beta;
 use crate::features::Gate;
 use crate::strategy::Strategy;
 use crate::table::{Column, Table};
@@ -9,7 +10,11 @@ use crate::validate::devices::claim_spec;
 use crate::validate::read::child;
 use crate::validate::{Errors, Path, internal, meta};
 
-pub(crate) const STRATEGY: Strategy = Strategy {
+pub(crate) const STRATEGY: Strategy = Strategy { other_versions: &[beta::v1beta2(V1), V1BETA1], ..V1 };
+
+const V1BETA1: Strategy = Strategy { conversion: beta::TEMPLATE, ..beta::v1beta1(V1) };
+
+const V1: Strategy = Strategy {
     returns_deleted: true,
     validate_spec,
     validate_update,

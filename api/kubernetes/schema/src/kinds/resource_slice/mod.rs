@@ -1,5 +1,6 @@
 //! ResourceSlice: the devices of a pool that a driver offers.
 
+pub(super) mod beta;
 mod capacity;
 mod device;
 
@@ -19,7 +20,10 @@ use crate::validate::warnings::Warnings;
 use crate::validate::{Errors, Path};
 use crate::versions::since;
 
-pub(crate) const STRATEGY: Strategy = Strategy {
+pub(crate) const STRATEGY: Strategy =
+    Strategy { other_versions: &[beta::v1beta2(V1), Strategy { conversion: beta::SLICE, ..beta::v1beta1(V1) }], ..V1 };
+
+const V1: Strategy = Strategy {
     selectable_fields: &[
         SelectableField::new("spec.nodeName"),
         SelectableField::new("spec.driver"),
@@ -43,7 +47,7 @@ const MAX_ADVANCED_DEVICES: usize = 64;
 
 const MAX_COUNTER_SETS: usize = 8;
 
-pub(super) fn default_time(taint: &mut Map<String, Value>) {
+fn default_time(taint: &mut Map<String, Value>) {
     if map_text(taint, "timeAdded").is_empty() {
         taint.insert("timeAdded".to_owned(), timestamp::now().into());
     }

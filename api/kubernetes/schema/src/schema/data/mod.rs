@@ -26,6 +26,7 @@ pub(super) const FILES: &[&str] = &[
     include_str!("policy.txt"),
     include_str!("rbac.txt"),
     include_str!("resource.txt"),
+    include_str!("resource1beta1.txt"),
     include_str!("resource1beta2.txt"),
     include_str!("scheduling.txt"),
     include_str!("scheduling1alpha3.txt"),

@@ -33,6 +33,7 @@ pub struct DeviceObjects {
     pub taint_rules: FxHashMap<Arc<str>, TaintRule>,
     /// Claims that a scheduler created for extended resources, by the uid of their pod.
     pub extended_claims: FxHashMap<Arc<str>, Vec<Key>>,
+    pub turns: Arc<prebind::ClaimTurns>,
 }
 
 impl DeviceObjects {

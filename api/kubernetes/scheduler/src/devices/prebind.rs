@@ -4,12 +4,14 @@
 //! another claim in the meantime. Each write contains the resource version that it is based on, so a late write has no
 //! effect.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use kelson_objects::Object;
 use kelson_objects::resource::ResourceClaim;
 use kelson_sched::AllocatedDevice;
 use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ObjectMeta, PatchKind, timestamp};
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 
@@ -27,6 +29,27 @@ pub struct ClaimConsumer {
     pub name: Arc<str>,
     pub uid: Arc<str>,
     pub has_group: bool,
+}
+
+/// The right to write a claim, with the answer to the previous write.
+type Turn = tokio::sync::Mutex<Option<Arc<ResourceClaimView>>>;
+
+/// Lets the pods that share a claim write it one after the other. Of simultaneous writes all but one would conflict.
+#[derive(Debug, Default)]
+pub struct ClaimTurns(Mutex<FxHashMap<Arc<str>, Weak<Turn>>>);
+
+impl ClaimTurns {
+    /// Returns the turn of the claim with this uid. It is forgotten when no write has it, which bounds the map.
+    fn of(&self, claim: &Arc<str>) -> Arc<Turn> {
+        let mut turns = self.0.lock();
+        if let Some(turn) = turns.get(claim).and_then(Weak::upgrade) {
+            return turn;
+        }
+        turns.retain(|_, turn| turn.strong_count() > 0);
+        let turn = Arc::new(Turn::new(None));
+        turns.insert(claim.clone(), Arc::downgrade(&turn));
+        turn
+    }
 }
 
 /// Devices to allocate to a claim.
@@ -49,6 +72,7 @@ pub struct ClaimWrites {
     pub stale: Vec<Arc<ResourceClaimView>>,
     /// The pod's status names such a claim. A kubelet would wait for it.
     pub has_stale_status: bool,
+    pub turns: Arc<ClaimTurns>,
 }
 
 /// Claims after the writes, and the first error.
@@ -87,7 +111,12 @@ async fn write_each(
         deleted.map_err(|error| format!("delete claim {}: {}", claim.meta().key(), error_message(error)))?;
     }
     for (claim, given) in &writes.claims {
-        written.push(reserve(client, claim, given.as_ref(), &writes.pod).await?);
+        let turn = writes.turns.of(&claim.meta().uid);
+        let mut latest = turn.lock().await;
+        let newer = latest.clone().filter(|latest| latest.meta().revision() > claim.meta().revision());
+        let reserved = reserve(client, newer.as_ref().unwrap_or(claim), given.as_ref(), &writes.pod).await?;
+        *latest = Some(reserved.clone());
+        written.push(reserved);
     }
     let status = match &writes.extended {
         Some((extended, given)) => {
@@ -292,6 +321,10 @@ mod tests {
         Some((409, json!({"kind": "Status", "reason": "Conflict", "message": "the object has been modified"})))
     }
 
+    fn consumer() -> ClaimConsumer {
+        ClaimConsumer { namespace: "d".into(), name: "p".into(), uid: "p1".into(), has_group: false }
+    }
+
     type Asked = Vec<(String, Value)>;
 
     fn device(view: &Value) -> Vec<AllocatedDevice> {
@@ -306,11 +339,12 @@ mod tests {
         };
         let claims = claims.into_iter().map(|(claim, allocation)| (view_of(&claim), allocation.map(given))).collect();
         let writes = ClaimWrites {
-            pod: ClaimConsumer { namespace: "d".into(), name: "p".into(), uid: "p1".into(), has_group: false },
+            pod: consumer(),
             claims,
             extended: None,
             stale: Vec::new(),
             has_stale_status: false,
+            turns: Arc::default(),
         };
         let written = write(&Client::new(script.clone(), "test"), &writes).await;
         assert!(script.answers.lock().is_empty(), "it was not asked for all of them");
@@ -369,6 +403,30 @@ mod tests {
         let refused = vec![Some((422, json!({"kind": "Status", "message": "too many consumers"})))];
         let (written, _) = run(vec![(claim("5", FINALIZED, &shared), None)], refused).await;
         assert_eq!(written.outcome, Err("add reservation to claim d/gpu: too many consumers".into()));
+    }
+
+    #[tokio::test]
+    async fn a_pod_bases_its_write_on_that_of_the_pod_before_it() {
+        let answers = ["6", "7"].map(|version| Some((200, claim(version, FINALIZED, &ours()))));
+        let script = Arc::new(ScriptedApi::new(answers));
+        let client = Client::new(script.clone(), "test");
+        let turns = Arc::new(ClaimTurns::default());
+        // It stands for a third pod that waits.
+        let _waiting = turns.of(&"c".into());
+        for uid in ["p1", "p2"] {
+            let writes = ClaimWrites {
+                pod: ClaimConsumer { uid: uid.into(), ..consumer() },
+                claims: vec![(view_of(&claim("5", FINALIZED, &json!({"allocation": given()}))), None)],
+                extended: None,
+                stale: Vec::new(),
+                has_stale_status: false,
+                turns: turns.clone(),
+            };
+            assert_eq!(write(&client, &writes).await.outcome, Ok(()));
+        }
+        let second = script.asked.lock()[1].1.clone();
+        assert_eq!(second["metadata"]["resourceVersion"], "6");
+        assert_eq!(second["status"]["reservedFor"].as_array().map(Vec::len), Some(2));
     }
 
     #[tokio::test]

@@ -237,7 +237,8 @@ impl Model {
             return None;
         }
         let hold = self.cluster.retain_devices(binding.id);
-        Some(Ok((ClaimWrites { pod, claims, extended, stale, has_stale_status }, hold)))
+        let turns = self.devices.turns.clone();
+        Some(Ok((ClaimWrites { pod, claims, extended, stale, has_stale_status, turns }, hold)))
     }
 
     /// Returns the claim to create for the extended resources of a pod, with its allocation.

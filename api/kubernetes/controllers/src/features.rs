@@ -27,6 +27,7 @@ pub struct Features {
     pub(crate) dynamic_resources: bool,
     pub(crate) extended_resources: bool,
     pub(crate) pod_groups: bool,
+    group_claims: bool,
     pub(crate) autoscaler_generation: bool,
     pub(crate) scale_to_zero: bool,
     pub(crate) job_managed_by: bool,
@@ -54,6 +55,7 @@ impl Features {
             dynamic_resources: is_on("DynamicResourceAllocation"),
             extended_resources: is_on("DRAExtendedResource"),
             pod_groups: is_on("GenericWorkload"),
+            group_claims: is_on("DRAWorkloadResourceClaims"),
             autoscaler_generation: is_on("HPAGeneration"),
             scale_to_zero: is_on("HPAScaleToZero"),
             job_managed_by: is_on("JobManagedBy"),
@@ -86,6 +88,11 @@ impl Features {
         beta.map_or(stable, |&(_, _, version)| Gvr { version, ..stable })
     }
 
+    /// Whether PodGroups have ResourceClaims. The alpha API before 1.37 is not implemented.
+    pub(crate) fn has_group_claims(self) -> bool {
+        self.group_claims && self.minor >= 37
+    }
+
     /// Whether the current revision of a StatefulSet with `OnDelete` advances when all pods are updated.
     pub(crate) fn completes_on_delete(self) -> bool {
         self.minor >= 37
@@ -104,6 +111,6 @@ impl Features {
 
 impl Default for Features {
     fn default() -> Features {
-        Features::new(NEWEST_MINOR, |gate| gate != "GenericWorkload")
+        Features::new(NEWEST_MINOR, |gate| !matches!(gate, "DRAWorkloadResourceClaims" | "GenericWorkload"))
     }
 }

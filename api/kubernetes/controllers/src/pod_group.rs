@@ -17,8 +17,7 @@ const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
 
 /// Returns the key of the group that a pod keeps.
 fn kept_group(pod: &Pod) -> Option<Key> {
-    let name = pod.group.as_ref().filter(|_| !pod.is_finished())?;
-    Some(format!("{}/{name}", pod.metadata.namespace).into())
+    pod.group_key().filter(|_| !pod.is_finished())
 }
 
 /// The controller. Its keys are those of PodGroups.

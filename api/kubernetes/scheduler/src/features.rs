@@ -5,8 +5,13 @@ use kelson_wire::kube::Gvr;
 
 /// Minor version of Kubernetes that is implemented.
 const NEWEST_MINOR: u32 = 37;
-const OFF_BY_DEFAULT: [&str; 4] =
-    ["DRAFractionalCapacityRange", "GenericWorkload", "PodGroupPreemptionPolicy", "TopologyAwareWorkloadScheduling"];
+const OFF_BY_DEFAULT: [&str; 5] = [
+    "DRAFractionalCapacityRange",
+    "DRAWorkloadResourceClaims",
+    "GenericWorkload",
+    "PodGroupPreemptionPolicy",
+    "TopologyAwareWorkloadScheduling",
+];
 
 /// A version of Kubernetes with the values of its gates. The default is the newest version with its default gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -26,6 +31,7 @@ pub struct Features {
     pub(crate) storage_scoring: bool,
     pub(crate) volume_limit_scaling: bool,
     generic_workload: bool,
+    pub(crate) group_claims: bool,
     pub(crate) group_topology: bool,
     pub(crate) group_preemption_policy: bool,
 }
@@ -46,6 +52,7 @@ impl Features {
             storage_scoring: is_on("StorageCapacityScoring"),
             volume_limit_scaling: is_on("VolumeLimitScaling"),
             generic_workload: is_on("GenericWorkload"),
+            group_claims: is_on("DRAWorkloadResourceClaims"),
             group_topology: is_on("TopologyAwareWorkloadScheduling"),
             group_preemption_policy: is_on("PodGroupPreemptionPolicy"),
         }

@@ -239,3 +239,23 @@ async fn the_beta_versions_of_devices_need_1_34() {
         assert_eq!(cluster.get("/apis/resource.k8s.io/v1beta1/deviceclasses").await.code, code);
     }
 }
+
+#[tokio::test]
+async fn a_pod_group_has_claims_only_with_their_gate() {
+    const GROUPS: &str = "/apis/scheduling.k8s.io/v1beta1/namespaces/default/podgroups";
+    let group = |claim: &Value| {
+        let spec = json!({"schedulingPolicy": {"basic": {}}, "resourceClaims": [claim]});
+        json!({"metadata": {"name": "a"}, "spec": spec})
+    };
+    let claim = json!({"name": "gpu", "resourceClaimTemplateName": "t"});
+    let cluster = with_beta(37, &[Feature::GenericWorkload]).await;
+    assert_eq!(cluster.post(GROUPS, group(&claim)).await.ok()["spec"]["resourceClaims"], Value::Null);
+
+    let cluster = with_beta(37, &[Feature::GenericWorkload, Feature::DRAWorkloadResourceClaims]).await;
+    cluster.post(GROUPS, group(&json!({"name": "gpu"}))).await.fails_with(422, "must specify one of");
+    assert_eq!(cluster.post(GROUPS, group(&claim)).await.ok()["spec"]["resourceClaims"][0], claim);
+    let own = format!("{GROUPS}/a");
+    cluster.merge(&own, json!({"spec": {"resourceClaims": null}})).await.fails_with(422, "field is immutable");
+    let status = json!({"status": {"resourceClaimStatuses": [{"name": "other"}]}});
+    cluster.merge(&format!("{own}/status"), status).await.fails_with(422, "must match the name of an entry");
+}

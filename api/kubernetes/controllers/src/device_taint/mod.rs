@@ -90,6 +90,8 @@ pub(crate) struct DeviceTaintEviction {
     /// Slices by `driver/pool`.
     slices_by_pool: Arc<Index<Key, TaintedSlice>>,
     rules: Arc<Informer<TaintRule>>,
+    /// Pods by the key of their PodGroup, if groups have claims.
+    members: Arc<Index<Key, Pod>>,
     /// Number of evicted pods by the uid of each existing rule.
     evictions: Mutex<FxHashMap<Arc<str>, usize>>,
     /// Uids of the evicted pods that the cache still has.
@@ -105,11 +107,13 @@ impl DeviceTaintEviction {
         let gvr = context.features.served(Gvr::DEVICE_TAINT_RULES);
         // An informer that is not started stays empty.
         let rules = if context.features.device_taint_rules { context.watch(gvr) } else { Informer::new(gvr) };
+        let has_group_claims = context.features.has_group_claims();
         let this = Arc::new(DeviceTaintEviction {
             context: context.clone(),
             claims: context.watch(Gvr::RESOURCE_CLAIMS),
             slices_by_pool: slices.index(|slice| Some(join(&slice.spec.driver, &slice.spec.pool.name))),
             rules,
+            members: context.pods.index(move |pod| pod.group_key().filter(|_| has_group_claims)),
             evictions: Mutex::default(),
             evicted: Mutex::default(),
             queue: WorkQueue::new(Duration::ZERO),
@@ -168,11 +172,18 @@ impl DeviceTaintEviction {
 
     /// Returns the bound pods of a claim that are not terminating.
     fn consumers(&self, claim: &ResourceClaim) -> Vec<Arc<Pod>> {
-        let pods = claim.status.reserved_for.iter().filter_map(|consumer| {
-            let pod = self.context.pods.get(&join(&claim.metadata.namespace, &consumer.name));
-            pod.filter(|pod| *pod.metadata.uid == *consumer.uid && pod.deleted == 0 && !pod.node.is_empty())
-        });
-        pods.collect()
+        let mut pods: Vec<Arc<Pod>> = Vec::new();
+        for consumer in &claim.status.reserved_for {
+            let key = join(&claim.metadata.namespace, &consumer.name);
+            if consumer.is_group() {
+                let uses = |pod: &Arc<Pod>| pod.resource_claims.iter().any(|name| **name == *claim.metadata.name);
+                pods.extend(self.members.get(&*key).into_iter().filter(uses));
+            } else {
+                pods.extend(self.context.pods.get(&key).filter(|pod| *pod.metadata.uid == *consumer.uid));
+            }
+        }
+        pods.retain(|pod| pod.deleted == 0 && !pod.node.is_empty());
+        pods
     }
 
     /// Evicts a pod once, and counts it for these rules.

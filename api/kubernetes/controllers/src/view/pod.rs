@@ -174,6 +174,11 @@ impl Pod {
         self.owners.0.iter().find(|owner| owner.controller == Some(true))
     }
 
+    /// Returns the key of its PodGroup.
+    pub(crate) fn group_key(&self) -> Option<Arc<str>> {
+        self.group.as_ref().map(|name| format!("{}/{name}", self.metadata.namespace).into())
+    }
+
     /// Returns the keys of the volume claims that the pod uses.
     pub(crate) fn claim_keys(&self) -> Vec<Arc<str>> {
         let Some(volumes) = &self.volumes else { return Vec::new() };

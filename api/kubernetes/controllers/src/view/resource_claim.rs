@@ -2,7 +2,7 @@
 
 use kelson_objects::json_view;
 use kelson_wire::kube::meta::null_default;
-use kelson_wire::kube::{ObjectMeta, Toleration};
+use kelson_wire::kube::{Gvr, ObjectMeta, Toleration};
 use serde::Serialize;
 
 /// A ResourceClaim with its devices and consumers.
@@ -46,6 +46,12 @@ pub(crate) struct Consumer {
     pub resource: String,
     pub name: String,
     pub uid: String,
+}
+
+impl Consumer {
+    pub(crate) fn is_group(&self) -> bool {
+        self.api_group == Gvr::POD_GROUPS.group && self.resource == Gvr::POD_GROUPS.resource
+    }
 }
 
 impl ResourceClaim {

@@ -29,6 +29,38 @@ pub struct ClaimConsumer {
     pub name: Arc<str>,
     pub uid: Arc<str>,
     pub has_group: bool,
+    /// The claims that are reserved for its PodGroup instead.
+    pub groups: Vec<GroupConsumer>,
+}
+
+/// The PodGroup that a claim is reserved for.
+#[derive(Clone, Debug)]
+pub struct GroupConsumer {
+    pub claim: Arc<str>,
+    pub name: Arc<str>,
+    pub uid: Arc<str>,
+}
+
+impl ClaimConsumer {
+    fn group(&self, claim: &ResourceClaimView) -> Option<&GroupConsumer> {
+        self.groups.iter().find(|group| group.claim == claim.meta().name)
+    }
+
+    /// Whether a claim has the entry that [`ClaimConsumer::reference`] returns.
+    fn holds(&self, claim: &ResourceClaimView) -> bool {
+        claim.is_reserved_for(self.group(claim).map_or(&*self.uid, |group| &*group.uid))
+    }
+
+    /// Returns the entry for `status.reservedFor` of a claim.
+    fn reference(&self, claim: &ResourceClaimView) -> Value {
+        let Gvr { group: api_group, resource, .. } = Gvr::POD_GROUPS;
+        match self.group(claim) {
+            Some(group) => {
+                json!({"apiGroup": api_group, "resource": resource, "name": &*group.name, "uid": &*group.uid})
+            }
+            None => json!({"resource": "pods", "name": &*self.name, "uid": &*self.uid}),
+        }
+    }
 }
 
 /// The right to write a claim, with the answer to the previous write.
@@ -187,7 +219,7 @@ async fn reserve(
     let mut conflicts = 0;
     loop {
         let has = claim.claim.allocation.as_ref().map(|allocation| &allocation.devices);
-        if claim.is_reserved_for(&pod.uid) && has.is_some() && given.is_none_or(|given| Some(&given.devices) == has) {
+        if pod.holds(&claim) && has.is_some() && given.is_none_or(|given| Some(&given.devices) == has) {
             // Written by a request whose answer was lost, or by an earlier scheduler.
             return Ok(claim);
         }
@@ -238,7 +270,7 @@ async fn attempt(
         version = patched.map_err(|error| (true, error))?.metadata.resource_version;
     }
     let mut reserved_for = claim.reserved_for.clone();
-    reserved_for.push(json!({"resource": "pods", "name": &*pod.name, "uid": &*pod.uid}));
+    reserved_for.push(pod.reference(claim));
     let mut patch = ResourceClaim::from(json!({
         "metadata": {"uid": &*meta.uid, "resourceVersion": &*version},
         "status": {"reservedFor": reserved_for},
@@ -322,7 +354,13 @@ mod tests {
     }
 
     fn consumer() -> ClaimConsumer {
-        ClaimConsumer { namespace: "d".into(), name: "p".into(), uid: "p1".into(), has_group: false }
+        ClaimConsumer {
+            namespace: "d".into(),
+            name: "p".into(),
+            uid: "p1".into(),
+            has_group: false,
+            groups: Vec::new(),
+        }
     }
 
     type Asked = Vec<(String, Value)>;

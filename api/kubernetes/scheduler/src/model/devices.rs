@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::binding::PodBinding;
 use crate::convert::set_entry;
 use crate::devices::extended::{ExtendedClaim, ResourceRequests};
-use crate::devices::prebind::{ClaimAllocation, ClaimConsumer, ClaimWrites};
+use crate::devices::prebind::{ClaimAllocation, ClaimConsumer, ClaimWrites, GroupConsumer};
 use crate::devices::taint_rule::TaintRuleView;
 use crate::devices::view::{DeviceClassView, ResourceClaimView, ResourceSliceView, claim_name};
 use crate::devices::{Key, capacity};
@@ -205,11 +205,12 @@ impl Model {
         binding: &PodBinding,
     ) -> Option<Result<(ClaimWrites, Option<DeviceReservation>), String>> {
         let meta = binding.view.meta();
-        let pod = ClaimConsumer {
+        let mut pod = ClaimConsumer {
             namespace: meta.namespace.clone(),
             name: meta.name.clone(),
             uid: meta.uid.clone(),
             has_group: binding.view.group.is_some(),
+            groups: Vec::new(),
         };
         let plan = self.cluster.device_plan(binding.id).cloned().unwrap_or_default();
         let mut claims = Vec::new();
@@ -222,7 +223,10 @@ impl Model {
                 devices: allocation.devices.clone(),
                 allocation: self.devices.allocation(&view, allocation),
             });
-            if given.is_some() || !view.is_reserved_for(&pod.uid) {
+            if let Some(group) = self.group_of_claim(&binding.view, &view).map(Keyed::meta) {
+                pod.groups.push(GroupConsumer { claim: name, name: group.name.clone(), uid: group.uid.clone() });
+            }
+            if given.is_some() || !self.is_reserved(&binding.view, &view) {
                 claims.push((view, given));
             }
         }
@@ -299,16 +303,16 @@ impl Model {
             None => {}
         }
         let timeout = self.binding_timeout(template.profile);
+        let is_elsewhere = diagnosis.reasons.contains_key(&Reason::ClaimElsewhere);
         let unused = |view: &&Arc<ResourceClaimView>| {
             let bound = view.claim.allocation.as_ref().is_some_and(|allocation| allocation.nodes.is_some());
             let has_failed = view.readiness.remaining("", timeout).is_err();
-            (bound || has_failed) && view.reserved_for.iter().all(|one| *one.uid() == **uid)
+            let is_own = view.reserved_for.iter().all(|one| *one.uid() == **uid);
+            is_elsewhere && (bound || has_failed) && (is_own || self.is_idle_group_claim(&tracked.view, view))
         };
         let names = template.claims.iter().filter_map(claim_name);
-        let found = names
-            .filter_map(|name| self.devices.claims.get(&(template.namespace.clone(), name.clone())))
-            .find(unused)
-            .filter(|_| diagnosis.reasons.contains_key(&Reason::ClaimElsewhere));
+        let found =
+            names.filter_map(|name| self.devices.claims.get(&(template.namespace.clone(), name.clone()))).find(unused);
         let said = if found.is_some() { "deallocation of ResourceClaim completed" } else { "still not schedulable" };
         (found.cloned(), Some(said))
     }

@@ -10,6 +10,7 @@ mod devices;
 mod extender_preemption;
 mod extenders;
 mod gate;
+mod group_claims;
 mod group_life;
 mod group_members;
 mod group_requests;
@@ -394,13 +395,17 @@ impl Model {
         let device_backed = self.device_backed(view, at);
         let is_advised =
             self.extensions.extenders.iter().any(|one| one.examines_nodes() && one.manages(&view.template));
-        if !is_advised && spread.is_none() && at == 0 && device_backed.is_empty() {
+        let claims = self.with_group_claims(view);
+        if !is_advised && spread.is_none() && at == 0 && device_backed.is_empty() && claims.is_none() {
             return None;
         }
         let mut template = spread.unwrap_or_else(|| (*view.template).clone());
         if is_advised {
             // Advice applies to a class, so the pod needs its own.
             template.uid = Some(view.meta().uid.clone());
+        }
+        if let Some(claims) = claims {
+            template.claims = claims;
         }
         template.profile = at;
         template.device_backed = device_backed;

@@ -196,6 +196,10 @@ impl PodGroups {
         Some(entry)
     }
 
+    pub fn object(&self, key: &GroupKey) -> Option<&PodGroupView> {
+        self.objects.get(key).map(Arc::as_ref)
+    }
+
     pub fn has_object(&self, key: &GroupKey) -> bool {
         self.objects.contains_key(key)
     }

@@ -44,6 +44,19 @@ pub struct GroupKey {
     pub name: Arc<str>,
 }
 
+/// An entry of `spec.resourceClaims` of a pod or group that names a claim, and no template.
+#[derive(Debug, PartialEq, Eq)]
+pub struct NamedClaim {
+    name: Arc<str>,
+    pub claim: Arc<str>,
+}
+
+impl NamedClaim {
+    fn of(name: &str, claim: Option<&str>) -> Option<NamedClaim> {
+        claim.map(|claim| NamedClaim { name: name.into(), claim: claim.into() })
+    }
+}
+
 /// What a pod says about its group.
 #[derive(Debug, PartialEq, Eq)]
 pub struct GroupReference {
@@ -51,6 +64,8 @@ pub struct GroupReference {
     /// The minimum in the pod's labels, or 0.
     pub minimum: usize,
     pub constraint: Option<TopologyConstraint>,
+    /// The pod's entries. Those that the group has too stand for claims of the group.
+    pub claims: Vec<NamedClaim>,
 }
 
 impl GroupReference {
@@ -63,10 +78,12 @@ impl GroupReference {
         ];
         let (api, name) = names.into_iter().find(|(_, name)| !name.is_empty())?;
         let minimum = label(OLD_MINIMUM).filter(|_| api == GroupApi::Coscheduling);
+        let entries = spec.resource_claims.iter();
         Some(Arc::new(GroupReference {
             key: GroupKey { api, namespace: raw::shared(&meta.namespace), name: name.into() },
             minimum: minimum.and_then(|text| text.parse().ok()).unwrap_or(0),
             constraint: TopologyConstraint::of(&meta.annotations),
+            claims: entries.filter_map(|one| NamedClaim::of(&one.name, one.resource_claim_name.as_deref())).collect(),
         }))
     }
 }
@@ -143,6 +160,7 @@ pub struct PodGroupView {
     /// With subgroups, `minimum` is the least number of pods that meets their minima.
     pub subgroups: Option<Subgroups>,
     pub times: GroupTimes,
+    pub claims: Vec<NamedClaim>,
     /// The record of [`Life::reached`](crate::pod_groups::life::Life::reached).
     pub reached: Option<Minima>,
     /// What the owner has to change before the group is scheduled.
@@ -188,7 +206,7 @@ struct RawSpec {
     priority: Option<i32>,
     preemption_policy: Option<String>,
     parent_composite_pod_group_name: Option<IgnoredAny>,
-    resource_claims: Option<Vec<IgnoredAny>>,
+    resource_claims: Vec<RawClaim>,
     min_member: Option<i64>,
     queue: Option<String>,
     priority_class_name: Option<String>,
@@ -198,6 +216,12 @@ struct RawSpec {
     sub_groups: Vec<RawSubgroup>,
     staleness_grace_period: Option<String>,
     preemption_delay: Option<String>,
+}
+
+#[json_view]
+struct RawClaim {
+    name: String,
+    resource_claim_name: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -252,14 +276,13 @@ impl From<RawGroup<'_>> for PodGroupView {
             Some(policy) => (GroupApi::Kubernetes, policy.gang.and_then(|gang| gang.min_count)),
             None => (GroupApi::Coscheduling, spec.min_member),
         };
-        let unsupported = [
-            spec.parent_composite_pod_group_name.map(|_| "parentCompositePodGroupName"),
-            spec.resource_claims.filter(|claims| !claims.is_empty()).map(|_| "resourceClaims"),
-        ];
-        let refusal = |field| format!("this scheduler does not support spec.{field}: create the PodGroup without it");
+        let refusal =
+            "this scheduler does not support spec.parentCompositePodGroupName: create the PodGroup without it";
+        let entries = spec.resource_claims.iter();
+        let claims = entries.filter_map(|one| NamedClaim::of(&one.name, one.resource_claim_name.as_deref())).collect();
         let has_two_minima = spec.min_member.is_some() && spec.min_sub_group.is_some();
         let defects = [
-            unsupported.into_iter().flatten().next().map(refusal),
+            spec.parent_composite_pod_group_name.map(|_| refusal.to_owned()),
             has_two_minima.then(|| "spec.minMember and spec.minSubGroup exclude each other: remove one".into()),
             subgroups.as_ref().err().cloned(),
             times.as_ref().err().cloned(),
@@ -282,6 +305,7 @@ impl From<RawGroup<'_>> for PodGroupView {
             constraint: constraint.or_else(|| TopologyConstraint::of(&raw.metadata.annotations)),
             subgroups,
             times: times.ok().filter(|_| api == GroupApi::Kai && defect.is_none()).unwrap_or_default(),
+            claims,
             reached: parse_minima(&raw.metadata.annotations.reached_minima),
             defect,
             condition: raw.status.conditions.into_iter().flatten().find(|one| one.kind == INITIALLY_SCHEDULED),

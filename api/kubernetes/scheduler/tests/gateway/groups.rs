@@ -15,7 +15,8 @@ const GROUPS: Gvr =
     Gvr { group: "scheduling.k8s.io", version: "v1beta1", resource: "podgroups", kind: "PodGroup", namespaced: true };
 
 fn gates() -> FeatureGates {
-    let gates = ["GenericWorkload", "TopologyAwareWorkloadScheduling"].map(|name| (name.to_owned(), true));
+    let gates = ["DRAWorkloadResourceClaims", "GenericWorkload", "TopologyAwareWorkloadScheduling"]
+        .map(|name| (name.to_owned(), true));
     FeatureGates::new(37, &gates.into()).unwrap()
 }
 
@@ -99,5 +100,24 @@ async fn the_members_of_a_gang_share_a_claim_from_their_first_attempt() {
     let scheduler = world.start_with_groups();
     world.until("the gang is at its device", |pods| pods.values().all(|pod| node_of(pod) == "n")).await;
     assert_eq!(scheduler.metrics.attempts(Attempt::Error), 0);
+    scheduler.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_of_a_group_is_reserved_for_the_group_and_not_for_its_members() {
+    let world = World::with_groups().await.add_devices(json!([{"name": "gpu-0"}])).await;
+    world.class(json!({})).await;
+    let requests = json!([{"name": "r", "exactly": {"deviceClassName": "gpu"}}]);
+    world.device_object("resourceclaims", "ResourceClaim", "shared", json!({"devices": {"requests": requests}})).await;
+    let entries = json!([{"name": "c", "resourceClaimName": "shared"}]);
+    world.gang("g", 3, json!({"resourceClaims": entries}), entries.clone()).await;
+    let scheduler = world.start_with_groups();
+    world.until("the gang is at its device", |pods| pods.values().all(|pod| node_of(pod) == "n")).await;
+
+    let group: Value = world.client.get(&GROUPS, "default", "g").await.unwrap();
+    let claim: Value = world.client.get(&Gvr::RESOURCE_CLAIMS, "default", "shared").await.unwrap();
+    let uid = &group["metadata"]["uid"];
+    let consumer = json!({"apiGroup": GROUPS.group, "resource": "podgroups", "name": "g", "uid": uid});
+    assert_eq!(claim["status"]["reservedFor"], json!([consumer]));
     scheduler.stop().await;
 }

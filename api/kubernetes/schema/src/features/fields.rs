@@ -102,6 +102,8 @@ const GATED: &[GatedFields] = {
         gated(PodGroupPreemptionPolicy, "Workload", &["spec.podGroupTemplates.*.preemptionPolicy"]),
         gated(TopologyAwareWorkloadScheduling, "PodGroup", &["spec.schedulingConstraints"]),
         gated(TopologyAwareWorkloadScheduling, "Workload", &["spec.podGroupTemplates.*.schedulingConstraints"]),
+        gated(DRAWorkloadResourceClaims, "PodGroup", &["spec.resourceClaims", "status.resourceClaimStatuses"]),
+        gated(DRAWorkloadResourceClaims, "Workload", &["spec.podGroupTemplates.*.resourceClaims"]),
         gated(VolumeLimitScaling, "CSIDriver", &["spec.preventPodSchedulingIfMissing"]),
         gated(MutableCSINodeAllocatableCount, "VolumeAttachment", &["status.attachError|detachError.errorCode"]),
         gated(DRAExtendedResource, "DeviceClass", &["spec.extendedResourceName"]),
@@ -152,8 +154,8 @@ const GATED: &[GatedFields] = {
         off("ResourceSlice", &["spec.devices.*.attributes.*.bools|ints|strings|versions"]),
         off("ResourceSlice", &["spec.devices.*.consumesCounters.*.compatibilityGroups"]),
         off("ResourceSlice", &["spec.devices.*.nodeAllocatableResourceMappings|nodeAllocatableResources"]),
-        off("PodGroup", &["spec.parentCompositePodGroupName|resourceClaims", "status.resourceClaimStatuses"]),
-        off("Workload", &["spec.compositePodGroupTemplates", "spec.podGroupTemplates.*.resourceClaims"]),
+        off("PodGroup", &["spec.parentCompositePodGroupName"]),
+        off("Workload", &["spec.compositePodGroupTemplates"]),
     ]
 };
 

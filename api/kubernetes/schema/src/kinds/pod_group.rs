@@ -6,9 +6,10 @@ use crate::defaults::edit::keep_metadata;
 use crate::features::Gate;
 use crate::strategy::{Beta, Strategy};
 use crate::table::{Column, Row, Table};
-use crate::validate::check::{at_least, at_most, maybe, named, supported};
+use crate::validate::check::{at_least, at_most, if_set, maybe, named, supported};
+use crate::validate::devices::keyed_list;
 use crate::validate::meta::IMMUTABLE;
-use crate::validate::read::{child, int, list};
+use crate::validate::read::{child, int, list, text};
 use crate::validate::{Errors, Path, conditions, format};
 
 pub(crate) const STRATEGY: Strategy = Strategy {
@@ -20,6 +21,7 @@ pub(crate) const STRATEGY: Strategy = Strategy {
         validate_spec(child(group, "spec"), old.get("spec"), &Path::ROOT.field("spec"), errors);
     },
     validate_status: conditions::validate,
+    validate_status_update: |group, _, errors| claim_statuses(group, errors),
     table: Table::new(COLUMNS),
     ..Strategy::new("scheduling.k8s.io/v1beta1", "PodGroup")
 };
@@ -28,8 +30,16 @@ pub(super) const BETA: Beta = Beta::new(37, 40).gated(Gate::GenericWorkload);
 
 /// Higher priorities are reserved for the system.
 const MAX_PRIORITY: i64 = 1_000_000_000;
-const IMMUTABLE_FIELDS: &[&str] =
-    &["workloadRef", "schedulingConstraints", "disruptionMode", "priorityClassName", "priority", "preemptionPolicy"];
+const IMMUTABLE_FIELDS: &[&str] = &[
+    "workloadRef",
+    "schedulingConstraints",
+    "resourceClaims",
+    "disruptionMode",
+    "priorityClassName",
+    "priority",
+    "preemptionPolicy",
+];
+const MAX_CLAIMS: usize = 4;
 
 /// The spec of a group, or its template in a Workload. An update changes only the size of a gang.
 pub(super) fn validate_spec(spec: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
@@ -44,6 +54,7 @@ pub(super) fn validate_spec(spec: &Value, old: Option<&Value>, path: &Path<'_>, 
         named(workload, "templateName", format::dns_label, &path.field("workloadRef"), errors);
     }
     constraints(child(spec, "schedulingConstraints"), &path.field("schedulingConstraints"), errors);
+    keyed_list(list(spec, "resourceClaims"), MAX_CLAIMS, "name", &path.field("resourceClaims"), errors, claim);
     if let Some(mode) = spec.get("disruptionMode") {
         either(mode, ["single", "all"], &path.field("disruptionMode"), errors);
     }
@@ -59,6 +70,26 @@ fn constraints(constraints: &Value, path: &Path<'_>, errors: &mut Errors) {
     if let [level] = list(constraints, "topology") {
         named(level, "key", format::qualified_name, &path.field("topology").index(0), errors);
     }
+}
+
+fn claim(claim: &Value, path: &Path<'_>, errors: &mut Errors) {
+    const SOURCES: [&str; 2] = ["resourceClaimName", "resourceClaimTemplateName"];
+    either(claim, SOURCES, path, errors);
+    named(claim, "name", format::dns_label, path, errors);
+    SOURCES.into_iter().for_each(|source| if_set(claim, source, format::dns_subdomain, path, errors));
+}
+
+fn claim_statuses(group: &Value, errors: &mut Errors) {
+    let claims = list(child(group, "spec"), "resourceClaims");
+    let statuses = list(child(group, "status"), "resourceClaimStatuses");
+    let path = Path::ROOT.field("status.resourceClaimStatuses");
+    keyed_list(statuses, MAX_CLAIMS, "name", &path, errors, |status, path, errors| {
+        let name = text(status, "name");
+        if claims.iter().all(|claim| text(claim, "name") != name) {
+            errors.invalid(&path.field("name"), name, "must match the name of an entry in `spec.resourceClaims`");
+        }
+        if_set(status, "resourceClaimName", format::dns_subdomain, path, errors);
+    });
 }
 
 fn policy(policy: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Errors) {
@@ -79,7 +110,7 @@ fn policy(policy: &Value, old: Option<&Value>, path: &Path<'_>, errors: &mut Err
 
 /// A structure has exactly one of two fields.
 pub(super) fn either(parent: &Value, [first, second]: [&str; 2], path: &Path<'_>, errors: &mut Errors) {
-    let is_set = |name: &str| parent[name].is_object() || !list(parent, name).is_empty();
+    let is_set = |name: &str| parent[name].is_object() || parent[name].is_string() || !list(parent, name).is_empty();
     let names = || format!("one of: `{first}`, `{second}`");
     match (is_set(first), is_set(second)) {
         (false, false) => errors.invalid(path, "", format!("must specify {}", names())),

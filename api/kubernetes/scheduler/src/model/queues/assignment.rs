@@ -96,7 +96,7 @@ impl Model {
         let meta = view.meta();
         let is_held = |name: &Arc<str>| {
             let claim = self.devices.claims.get(&(meta.namespace.clone(), name.clone()));
-            claim.is_some_and(|claim| claim.is_reserved_for(&meta.uid))
+            claim.is_some_and(|claim| self.is_reserved(view, claim))
         };
         let has_lost_one =
             !view.node_name.is_empty() && !view.template.claims.iter().filter_map(claim_name).all(is_held);

@@ -73,6 +73,9 @@ impl Model {
 
     /// Whether the API server would refuse to reserve a claim for a waiting pod and the rest of its gang.
     fn is_claim_full(&self, id: PodId, key: &Key, claim: &ResourceClaimView) -> bool {
+        if self.pods.get(&id).is_some_and(|pod| self.group_of_claim(&pod.view, claim).is_some()) {
+            return false;
+        }
         let is_new = |id: &PodId| {
             let uid = self.pods.get(id).map(|pod| &pod.view.meta().uid);
             self.cluster.placed(*id).is_none() && uid.is_some_and(|uid| !claim.is_reserved_for(uid))

@@ -106,6 +106,11 @@ impl Model {
         let uses = |id: &&PodId| self.pods.get(*id).is_some_and(|pod| pod.view.template.claims.contains(&named));
         self.queues.changed.extend(self.queues.claim_sharers.iter().filter(uses));
         self.queues.changed.extend(view.claim.owner.as_ref().and_then(|uid| self.by_uid.get(uid)));
+        // The owner may be their PodGroup.
+        if self.features.group_claims && view.claim.owner.is_some() {
+            let key = (view.meta().namespace.clone(), view.meta().name.clone());
+            self.queues.changed.extend(self.devices.claim_users.of(&key));
+        }
     }
 
     fn job_name(&self, job: PodId) -> Option<String> {

@@ -1,5 +1,7 @@
-//! ResourceClaims of pods (dynamic resource allocation): creates them from templates, and releases the devices of pods
-//! that have ended.
+//! ResourceClaims of pods and PodGroups (dynamic resource allocation): creates them from templates, and releases the
+//! devices of consumers that have ended.
+
+mod groups;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,14 +21,16 @@ use crate::controller::{Controller, queued};
 use crate::error::Error;
 use crate::events::Events;
 use crate::view::{Consumer, Pod, ResourceClaim};
+use groups::{GroupClaim, Groups, PodGroup};
 
 const FIELD_MANAGER: &str = "ResourceClaimController";
 /// Annotation of a claim with its name in the pod.
 const POD_CLAIM: &str = "resource.kubernetes.io/pod-claim-name";
 /// Finalizer of allocated claims.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
-/// Prefix of the keys of claims. Other keys are those of pods.
+/// Prefixes of the keys of claims and of PodGroups. Other keys are those of pods.
 const CLAIM_KEY: &str = "claim ";
+const GROUP_KEY: &str = "group ";
 /// Maximum length of the prefix of a generated name.
 const MAX_PREFIX: usize = 57;
 
@@ -44,11 +48,11 @@ enum Step {
     Delete,
 }
 
-/// Returns the next step. `is_alive`: whether a pod with this name and uid exists and has not ended.
+/// Returns the next step. `is_alive`: whether a pod or group with this name and uid exists and has not ended.
 fn plan(claim: &ResourceClaim, is_alive: impl Fn(&str, &str) -> bool) -> Step {
     let uses = |consumer: &&Consumer| {
         let is_pod = consumer.api_group.is_empty() && consumer.resource == "pods";
-        !is_pod || is_alive(&consumer.name, &consumer.uid)
+        !(is_pod || consumer.is_group()) || is_alive(&consumer.name, &consumer.uid)
     };
     let left: Vec<Consumer> = claim.status.reserved_for.iter().filter(uses).cloned().collect();
     if left.len() < claim.status.reserved_for.len() {
@@ -74,56 +78,57 @@ fn is_done(pod: &Pod) -> bool {
     pod.is_finished() || pod.deleted != 0 && pod.node.is_empty()
 }
 
-/// Returns the consumers of an allocated claim with the pods that were bound without the scheduler. `None` if there is
-/// no such pod.
-fn with_bound_pods(claim: &ResourceClaim, pods: &[Arc<Pod>]) -> Option<Vec<Consumer>> {
+/// Returns the pods of a claim that need a reservation. Some may have been bound without the scheduler.
+fn bound_pods(claim: &ResourceClaim, mut pods: Vec<Arc<Pod>>) -> Vec<Arc<Pod>> {
+    let is_usable = claim.status.allocation.is_some() && !claim.metadata.is_terminating();
+    pods.retain(|pod| is_usable && pod.is_active() && !pod.node.is_empty());
+    pods
+}
+
+/// Returns the consumers of a claim with further ones. `None` if none is new.
+fn with_consumers(claim: &ResourceClaim, further: Vec<Consumer>) -> Option<Vec<Consumer>> {
     let mut consumers = claim.status.reserved_for.clone();
-    let meta = &claim.metadata;
-    if claim.status.allocation.is_none() || meta.is_terminating() {
-        return None;
-    }
-    for pod in pods.iter().filter(|pod| pod.is_active() && !pod.node.is_empty()) {
-        let name = pod.metadata.name.to_string();
-        let uid = pod.metadata.uid.to_string();
-        if consumers.len() < MAX_CONSUMERS && consumers.iter().all(|consumer| consumer.uid != uid) {
-            consumers.push(Consumer { api_group: String::new(), resource: "pods".into(), name, uid });
+    for new in further {
+        if consumers.len() < MAX_CONSUMERS && consumers.iter().all(|consumer| consumer.uid != new.uid) {
+            consumers.push(new);
         }
     }
     (consumers.len() > claim.status.reserved_for.len()).then_some(consumers)
 }
 
-/// Returns the claim that a template describes.
-fn claim_body(pod: &ObjectMeta, name: &str, template: &Value) -> Value {
-    let mut prefix = format!("{}-{name}-", pod.name);
+/// Returns the claim that a template describes, for a pod or a group.
+fn claim_body(gvr: &Gvr, owner: &ObjectMeta, name: &str, template: &Value) -> Value {
+    let mut prefix = format!("{}-{name}-", owner.name);
     if prefix.len() > MAX_PREFIX {
         let share = |text: &str| text[..text.len() * MAX_PREFIX / prefix.len()].to_string();
-        prefix = format!("{}-{}", share(&pod.name), share(name));
+        prefix = format!("{}-{}", share(&owner.name), share(name));
     }
     let template = ResourceClaimTemplate::of(template).spec();
     let mut annotations = template.metadata().annotations().clone();
     annotations.insert(POD_CLAIM, name);
-    let mut owner = kelson_objects::meta::OwnerReference::from(control::controller_ref(&Gvr::PODS, pod));
-    owner.set_block_owner_deletion(None::<bool>);
+    let mut reference = kelson_objects::meta::OwnerReference::from(control::controller_ref(gvr, owner));
+    reference.set_block_owner_deletion(None::<bool>);
     json!({
         "apiVersion": Gvr::RESOURCE_CLAIMS.api_version(), "kind": Gvr::RESOURCE_CLAIMS.kind,
         "metadata": {
-            "generateName": prefix, "namespace": pod.namespace, "labels": template.metadata().labels(),
-            "annotations": annotations, "ownerReferences": [owner],
+            "generateName": prefix, "namespace": owner.namespace, "labels": template.metadata().labels(),
+            "annotations": annotations, "ownerReferences": [reference],
         },
         "spec": template.spec(),
     })
 }
 
-/// The controller. Its keys are those of pods, and those of claims after [`CLAIM_KEY`].
+/// The controller. Its keys are those of pods, of claims after [`CLAIM_KEY`], and of groups after [`GROUP_KEY`].
 pub(crate) struct ResourceClaims {
     context: Arc<ControllerContext>,
     claims: Arc<Informer<ResourceClaim>>,
-    /// Claims by the uid of the pod for which they were created.
+    /// Claims by the uid of the pod or group for which they were created.
     by_owner: Arc<Index<Arc<str>, ResourceClaim>>,
-    /// Claims by the uid of each pod that uses them.
+    /// Claims by the uid of each pod or group that uses them.
     by_consumer: Arc<Index<Arc<str>, ResourceClaim>>,
     /// Pods by the key of each claim that they name.
     pods_by_claim: Arc<Index<Key, Pod>>,
+    groups: Groups,
     queue: WorkQueue,
     events: Events,
 }
@@ -139,6 +144,7 @@ impl ResourceClaims {
                 claim.status.reserved_for.iter().map(|consumer| Arc::from(consumer.uid.as_str())).collect()
             }),
             pods_by_claim: context.pods.index_many(claim_keys),
+            groups: Groups::new(context),
             claims,
             queue: WorkQueue::new(Duration::ZERO),
             events: Events::new(&context.client, "resource_claim"),
@@ -168,8 +174,41 @@ impl ResourceClaims {
                 // A deleted claim of a running pod is created again.
                 this.queue.add(pod);
             }
+            if let Some(group) = controller_key(meta, Gvr::POD_GROUPS.kind) {
+                if delta.new.is_none() {
+                    this.queue.add(format!("{GROUP_KEY}{group}").into());
+                } else if delta.old.is_none() {
+                    this.queue_members(&group);
+                }
+            }
+        });
+        this.on_change(&this.groups.informer, |this, delta| {
+            let new_uid = delta.new.as_ref().map(|group| &group.metadata.uid);
+            if delta.old.as_ref().map(|group| &group.metadata.uid) == new_uid {
+                return;
+            }
+            for claim in delta.old.iter().flat_map(|group| this.by_consumer.get(&group.metadata.uid)) {
+                this.queue.add(claim_key(&claim.metadata));
+            }
+            if let Some(group) = &delta.new {
+                let key = group.metadata.key();
+                this.queue.add(format!("{GROUP_KEY}{key}").into());
+                this.queue_members(&key);
+            }
         });
         this
+    }
+
+    /// Queues the work that has waited for a group or for one of its claims.
+    fn queue_members(&self, group: &str) {
+        for pod in self.groups.members.get(group) {
+            if pod.has_claim_templates {
+                self.queue.add(pod.metadata.key().into());
+            }
+            if !pod.node.is_empty() {
+                claim_keys(&pod).iter().for_each(|key| self.queue.add(format!("{CLAIM_KEY}{key}").into()));
+            }
+        }
     }
 
     /// Returns the uids of the pods of a claim that have ended. The API is asked for those that the cache lacks,
@@ -197,6 +236,11 @@ impl ResourceClaims {
     /// Creates the claims of a pod that do not exist yet, and writes their names to its status.
     async fn sync_pod(&self, pod: &Pod) -> Result<(), Error> {
         let meta = &pod.metadata;
+        let group = match self.groups.key_of(pod).map(|key| self.groups.informer.get(&key)) {
+            // Only the group shows which claims are the pod's own. Its creation queues the pod.
+            Some(None) => return Ok(()),
+            found => found.flatten(),
+        };
         let full = self.context.api(&Gvr::PODS).get_live::<core::Pod>(&meta.namespace, &meta.name).await?;
         let Some(full) = full else { return Ok(()) };
         let mut statuses = full.status().resource_claim_statuses().clone();
@@ -212,10 +256,12 @@ impl ResourceClaims {
                     continue;
                 }
             }
-            let claim = self.create_claim(meta, name, template).await.inspect_err(|error| {
-                let message = format!("PodResourceClaim {name}: {error}");
-                self.events.warning(&Gvr::PODS, meta, "FailedResourceClaimCreation", &message);
-            })?;
+            let claim = match group.as_ref().filter(|group| group.has_entry(name, None, Some(template))) {
+                Some(group) => self.existing_claim(&group.metadata, name),
+                None => Some(self.provide_claim(&Gvr::PODS, meta, name, template).await?),
+            };
+            // The creation of the group's claim queues the pod.
+            let Some(claim) = claim else { continue };
             statuses.retain(|status| status.name() != name);
             statuses.push(json!({"name": name, "resourceClaimName": claim}));
             is_new = true;
@@ -229,33 +275,89 @@ impl ResourceClaims {
         Ok(())
     }
 
-    /// Returns the name of a pod's claim. An earlier run may have created it already.
-    async fn create_claim(&self, pod: &ObjectMeta, name: &str, template: &str) -> Result<String, Error> {
+    /// Like [`ResourceClaims::sync_pod`], for a PodGroup.
+    async fn sync_group(&self, meta: &ObjectMeta) -> Result<(), Error> {
+        let live = self.context.api(&Gvr::POD_GROUPS).get_live::<PodGroup>(&meta.namespace, &meta.name).await?;
+        let Some(group) = live.filter(|group| !group.metadata.is_terminating()) else { return Ok(()) };
+        let meta = &group.metadata;
+        let mut statuses = group.status.resource_claim_statuses.clone();
+        let mut is_new = false;
+        for entry in &group.spec.resource_claims {
+            let Some(template) = &entry.resource_claim_template_name else { continue };
+            if let Some(status) = statuses.iter().find(|status| status.name == entry.name) {
+                let Some(claim) = &status.resource_claim_name else { continue };
+                let claims = self.context.api(&Gvr::RESOURCE_CLAIMS);
+                if claims.get_live::<IgnoredAny>(&meta.namespace, claim).await?.is_some() {
+                    continue;
+                }
+            }
+            let resource_claim_name = Some(self.provide_claim(&Gvr::POD_GROUPS, meta, &entry.name, template).await?);
+            statuses.retain(|status| status.name != entry.name);
+            statuses.push(GroupClaim { name: entry.name.clone(), resource_claim_name, ..GroupClaim::default() });
+            is_new = true;
+        }
+        if is_new {
+            let any_version = ObjectMeta { resource_version: "".into(), ..meta.clone() };
+            let fields = json!({"status": {"resourceClaimStatuses": statuses}});
+            self.context.api(&Gvr::POD_GROUPS).apply(&any_version, "status", FIELD_MANAGER, fields).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the claim that was created for an entry of a pod or group.
+    fn existing_claim(&self, owner: &ObjectMeta, name: &str) -> Option<String> {
         let is_it = |claim: &Arc<ResourceClaim>| {
             claim.metadata.annotations.get(POD_CLAIM).is_some_and(|known| known == name)
                 && !claim.metadata.is_terminating()
         };
-        if let Some(claim) = self.by_owner.get(&pod.uid).iter().find(|claim| is_it(claim)) {
-            return Ok(claim.metadata.name.to_string());
+        self.by_owner.get(&owner.uid).into_iter().find(is_it).map(|claim| claim.metadata.name.to_string())
+    }
+
+    /// Returns the name of the claim for an entry of a pod or group. An earlier run may have created it already.
+    async fn provide_claim(&self, gvr: &Gvr, owner: &ObjectMeta, name: &str, template: &str) -> Result<String, Error> {
+        if let Some(claim) = self.existing_claim(owner, name) {
+            return Ok(claim);
         }
+        self.create_claim(gvr, owner, name, template).await.inspect_err(|error| {
+            let message = format!("{}ResourceClaim {name}: {error}", gvr.kind);
+            self.events.warning(gvr, owner, "FailedResourceClaimCreation", &message);
+        })
+    }
+
+    async fn create_claim(&self, gvr: &Gvr, owner: &ObjectMeta, name: &str, template: &str) -> Result<String, Error> {
         let found: Value = self
             .context
             .manager
-            .get(&Gvr::RESOURCE_CLAIM_TEMPLATES, &pod.namespace, template)
+            .get(&Gvr::RESOURCE_CLAIM_TEMPLATES, &owner.namespace, template)
             .await
             .map_err(|error| Error::Invalid(format!("resource claim template {template:?}: {error}")))?;
-        let body = claim_body(pod, name, &found);
-        Ok(self.context.client.create_named(&Gvr::RESOURCE_CLAIMS, &pod.namespace, &body).await?)
+        let body = claim_body(gvr, owner, name, &found);
+        Ok(self.context.client.create_named(&Gvr::RESOURCE_CLAIMS, &owner.namespace, &body).await?)
+    }
+
+    /// Reserves a claim for the pods that were bound without the scheduler, or for their groups.
+    async fn reserve_for_bound_pods(&self, claim: &ResourceClaim) -> Result<(), Error> {
+        let pods = bound_pods(claim, self.pods_by_claim.get(&*claim.metadata.key()));
+        let mut further = Vec::new();
+        for pod in &pods {
+            further.extend(self.groups.consumer(claim, pod).await?);
+        }
+        match with_consumers(claim, further) {
+            Some(consumers) => self.set_consumers(claim, consumers).await,
+            None => Ok(()),
+        }
     }
 
     async fn sync_claim(&self, claim: &ResourceClaim) -> Result<(), Error> {
         let meta = &claim.metadata;
-        let ended = self.ended_pods(claim).await?;
+        let mut ended = self.ended_pods(claim).await?;
+        for consumer in &claim.status.reserved_for {
+            if self.groups.is_gone(&meta.namespace, consumer).await? {
+                ended.insert(consumer.uid.clone());
+            }
+        }
         match plan(claim, |_, uid| !ended.contains(uid)) {
-            Step::Keep => match with_bound_pods(claim, &self.pods_by_claim.get(&*meta.key())) {
-                Some(consumers) => self.set_consumers(claim, consumers).await,
-                None => Ok(()),
-            },
+            Step::Keep => self.reserve_for_bound_pods(claim).await,
             Step::Delete => self.context.api(&Gvr::RESOURCE_CLAIMS).delete_if_unchanged(meta).await,
             Step::RemoveFinalizer => self.context.api(&Gvr::RESOURCE_CLAIMS).remove_finalizer(meta, FINALIZER).await,
             Step::Release(left) => self.set_consumers(claim, left).await,
@@ -293,6 +395,10 @@ impl Controller for ResourceClaims {
         if let Some(name) = key.strip_prefix(CLAIM_KEY) {
             if let Some(claim) = self.claims.get(name) {
                 self.sync_claim(&claim).await?;
+            }
+        } else if let Some(name) = key.strip_prefix(GROUP_KEY) {
+            if let Some(group) = self.groups.informer.get(name).filter(|group| !group.spec.resource_claims.is_empty()) {
+                self.sync_group(&group.metadata).await?;
             }
         } else if let Some(pod) = self.context.pods.get(key).filter(|pod| pod.is_active()) {
             self.sync_pod(&pod).await?;
@@ -337,20 +443,22 @@ mod tests {
     fn an_allocated_claim_is_reserved_for_pods_that_were_bound_without_the_scheduler() {
         let pod = |node: &str| Arc::new(Pod { node: Arc::new(node.into()), ..Pod::default() });
         let allocated = claim(json!({"allocation": {}}), &[]);
-        assert_eq!(with_bound_pods(&allocated, &[pod("n"), pod("n")]).map(|consumers| consumers.len()), Some(1));
-        assert_eq!(with_bound_pods(&allocated, &[pod("")]), None);
-        assert_eq!(with_bound_pods(&claim(json!({}), &[]), &[pod("n")]), None);
+        assert_eq!(bound_pods(&allocated, vec![pod("n"), pod("")]).len(), 1);
+        assert!(bound_pods(&claim(json!({}), &[]), vec![pod("n")]).is_empty());
+        assert_eq!(with_consumers(&allocated, vec![Consumer::default(); 2]), Some(vec![Consumer::default()]));
+        assert_eq!(with_consumers(&allocated, Vec::new()), None);
     }
 
     #[test]
     fn a_claim_has_the_content_of_its_template() {
         let pod = ObjectMeta { name: "web".into(), namespace: "n".into(), uid: "pu".into(), ..ObjectMeta::default() };
         let template = json!({"spec": {"metadata": {"labels": {"a": "b"}}, "spec": {"devices": {}}}});
-        let body = claim_body(&pod, "gpu", &template);
+        let body = claim_body(&Gvr::PODS, &pod, "gpu", &template);
         assert_eq!((&body["metadata"]["generateName"], &body["spec"]), (&json!("web-gpu-"), &json!({"devices": {}})));
         assert_eq!(body["metadata"]["annotations"][POD_CLAIM], "gpu");
         let long = ObjectMeta { name: "x".repeat(60).into(), ..pod };
-        let prefix = claim_body(&long, "gpu", &template)["metadata"]["generateName"].as_str().unwrap().len();
+        let prefix =
+            claim_body(&Gvr::PODS, &long, "gpu", &template)["metadata"]["generateName"].as_str().unwrap().len();
         assert!(prefix <= MAX_PREFIX + 1, "{prefix}");
     }
 }

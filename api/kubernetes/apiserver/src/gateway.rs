@@ -23,7 +23,7 @@ use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
 use crate::cluster::{Backend, ClusterState};
 use crate::controlplane::custom_resources::{self, Definitions};
 use crate::controlplane::progress::{StartProgress, Step};
-use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases};
+use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases, token_tracking};
 use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
 use crate::server::body::BodyBudget;
@@ -166,6 +166,7 @@ impl Gateway {
         self.spawn(flow_control::keep_objects);
         self.spawn(elections::run);
         self.spawn(leases::keep_identity);
+        self.spawn(token_tracking::run);
         self.spawn(revocation::end_shared_tokens);
     }
 

@@ -162,7 +162,7 @@ fn report_running(gateway: &Weak<ServerState>, controller: Step) {
 }
 
 /// The gateway after one interval, if it still lives. Nothing of it is held during the pause, so that it can end.
-async fn after_pause(gateway: &Weak<ServerState>) -> Option<Arc<ServerState>> {
+pub(super) async fn after_pause(gateway: &Weak<ServerState>) -> Option<Arc<ServerState>> {
     let pause = gateway.upgrade()?.cluster.config.keep_interval;
     tokio::time::sleep(pause).await;
     gateway.upgrade()
@@ -189,7 +189,7 @@ async fn kubernetes_service(gateway: &ServerState, transport: &Arc<dyn Transport
 }
 
 /// Creates one object. Another API server may be first.
-async fn create(transport: &Arc<dyn Transport>, path: &str, body: Value, what: &str) -> Result<(), Error> {
+pub(super) async fn create(transport: &Arc<dyn Transport>, path: &str, body: Value, what: &str) -> Result<(), Error> {
     let failed = |message: String| Error::Bootstrap { what: what.to_string(), message };
     let request = Request::post(path)
         .header(header::CONTENT_TYPE, "application/json")

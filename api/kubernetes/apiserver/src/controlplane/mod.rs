@@ -12,3 +12,4 @@ pub mod master_lease;
 pub mod progress;
 mod publish;
 mod served_definition;
+pub mod token_tracking;

@@ -112,6 +112,16 @@ async fn a_wrong_uid_causes_a_warning_where_it_is_not_refused() {
 }
 
 #[tokio::test]
+async fn the_date_since_which_tokens_are_tracked_is_created_and_repaired() {
+    let path = "/api/v1/namespaces/kube-system/configmaps/kube-apiserver-legacy-service-account-token-tracking";
+    let cluster = Cluster::with(Config { keep_interval: Duration::from_millis(50), ..config() }).await;
+    let has_date = async || cluster.get(path).await.body["data"]["since"].as_str().is_some_and(|date| date.len() == 10);
+    poll::until(async || has_date().await).await;
+    cluster.merge(path, json!({"data": {"since": "never"}})).await.ok();
+    poll::until(async || has_date().await).await;
+}
+
+#[tokio::test]
 async fn token_requests_are_checked() {
     let cluster = Cluster::with(config()).await;
     cluster.post(ACCOUNTS, json!({"metadata": {"name": "robot"}})).await.ok();

@@ -174,9 +174,14 @@ pub fn is_label_selector(text: &str) -> bool {
 /// The requirements of a label selector in the form of access reviews; none if it is malformed. Comparisons of numbers
 /// have no such form. Leaving one out asks for more access.
 pub fn label_requirements(text: &str) -> Vec<Value> {
+    let sorted = |mut values: Vec<String>| {
+        kelson_common::sort::by(&mut values, String::cmp);
+        values.dedup();
+        values
+    };
     let requirement = |label| match label {
-        Label::In(key, values) => Some(json!({"key": key, "operator": "In", "values": values})),
-        Label::NotIn(key, values) => Some(json!({"key": key, "operator": "NotIn", "values": values})),
+        Label::In(key, values) => Some(json!({"key": key, "operator": "In", "values": sorted(values)})),
+        Label::NotIn(key, values) => Some(json!({"key": key, "operator": "NotIn", "values": sorted(values)})),
         Label::Exists(key) => Some(json!({"key": key, "operator": "Exists"})),
         Label::Absent(key) => Some(json!({"key": key, "operator": "DoesNotExist"})),
         Label::Greater(..) | Label::Less(..) => None,
@@ -372,6 +377,11 @@ mod tests {
 
     use super::*;
     use crate::registry::{self, Storage};
+
+    #[test]
+    fn an_access_review_has_each_value_once_and_in_order() {
+        assert_eq!(label_requirements("k in (b,a,b)"), [json!({"key": "k", "operator": "In", "values": ["a", "b"]})]);
+    }
 
     fn pods() -> Arc<Served> {
         let resource = registry::find("", "pods");

@@ -146,7 +146,14 @@ impl Deployments {
     async fn carry_out(&self, key: &Key, deployment: &Deployment, plan: &mut Plan) -> Result<(), Error> {
         let basis = plan.basis();
         for member in plan.members.iter().filter(|member| member.is_changed()) {
-            self.write_set(member).await?;
+            let Err(error) = self.write_set(member).await else { continue };
+            // As in Kubernetes, the status of a rollout stays current while its old ReplicaSets cannot shrink.
+            if plan.shrinks_old && member.replicas < member.set.replicas() && !error.is_stale() {
+                let stored: i64 = plan.members.iter().map(|member| member.set.replicas()).sum();
+                plan.status.unavailable_replicas = (stored - plan.status.available_replicas).max(0);
+                self.write_status(deployment, &plan.status, plan.revision.as_deref()).await?;
+            }
+            return Err(error);
         }
         if let Some(new) = &plan.create
             && let Err(error) = self.create_set(deployment, new, &mut plan.status).await

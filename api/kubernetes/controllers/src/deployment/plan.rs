@@ -21,6 +21,8 @@ pub(super) struct Plan {
     pub members: Vec<ReplicaSetPlan>,
     /// Indices of the `members` to delete.
     pub remove: Vec<usize>,
+    /// Whether a rolling update scales down old ReplicaSets.
+    pub shrinks_old: bool,
     /// Revision to write to the Deployment.
     pub revision: Option<String>,
     pub status: DeploymentStatus,
@@ -140,6 +142,7 @@ impl Planner<'_> {
             create: self.create,
             members: self.members,
             remove: self.remove,
+            shrinks_old: self.shrinks_old,
             revision,
             status: self.status,
             recheck,

@@ -70,6 +70,8 @@ pub(super) struct Planner<'a> {
     pub new: Option<usize>,
     pub create: Option<NewSet>,
     pub remove: Vec<usize>,
+    /// Whether a rolling update scales down old ReplicaSets.
+    pub shrinks_old: bool,
     pub revision: Option<String>,
     pub events: Vec<String>,
     /// New status. Conditions are set during planning, and counts at the end.
@@ -103,6 +105,7 @@ impl<'a> Planner<'a> {
             new,
             create: None,
             remove: Vec::new(),
+            shrinks_old: false,
             revision: None,
             events: Vec::new(),
             status: deployment.status.clone(),

@@ -73,7 +73,8 @@ fn shrink(planner: &mut Planner, new: usize) -> bool {
     let unhealthy = drop_pods(planner, &old, budget, |member| member.replicas - member.set.status.available_replicas);
     // Available ones follow, as far as more than the required minimum are available.
     let healthy = drop_pods(planner, &old, available_before - least, |member| member.replicas);
-    unhealthy || healthy
+    planner.shrinks_old = unhealthy || healthy;
+    planner.shrinks_old
 }
 
 /// Removes up to `budget` pods from the old ReplicaSets, and from each at most its `spare` ones.

@@ -97,6 +97,25 @@ async fn a_job_goes_on_while_its_pods_cannot_be_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollout_keeps_its_status_current_while_its_old_replica_set_cannot_shrink() {
+    let (cluster, rule) = refusing_cluster().await;
+    let mut object = deployment(1);
+    object["spec"]["strategy"] = json!({"rollingUpdate": {"maxSurge": 0, "maxUnavailable": 1}});
+    cluster.create(&Gvr::DEPLOYMENTS, object).await;
+    cluster.until(&Gvr::DEPLOYMENTS, "web", |object| is_rolled_out(object, 1)).await;
+    let sets = cluster.list(&Gvr::REPLICA_SETS).await;
+    let old = sets[0]["metadata"]["name"].as_str().unwrap();
+    *rule.lock() = Some((Method::PATCH, &*format!("/replicasets/{old}$").leak()));
+    for change in [with_image("next"), json!({"spec": {"progressDeadlineSeconds": 900}})] {
+        let generation = cluster.patch(&Gvr::DEPLOYMENTS, "web", change).await["metadata"]["generation"].clone();
+        cluster.until(&Gvr::DEPLOYMENTS, "web", |object| object["status"]["observedGeneration"] == generation).await;
+    }
+    assert_eq!(cluster.get(&Gvr::REPLICA_SETS, old).await["spec"]["replicas"], 1);
+    *rule.lock() = None;
+    cluster.until(&Gvr::DEPLOYMENTS, "web", |object| is_rolled_out(object, 1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_job_stops_its_pods_while_its_status_is_refused() {
     let (cluster, rule) = refusing_cluster().await;
     cluster.create(&Gvr::JOBS, json!({"metadata": {"name": "work"}, "spec": job_spec(None)})).await;

@@ -152,13 +152,13 @@ func quotaTheme(a *author) func() {
 		others = append(others, member{kind, fmt.Sprint("other", len(others))})
 		a.create(kind, others[len(others)-1].name, "%s", members[kind])
 	}
-	// One workload only: two would race for the rest of a quota.
+	// One workload only, and no rolling update: two ReplicaSets would race for the rest of a quota.
 	kind, hasWorkload := pick(a.dice, "Deployment", "Deployment", "StatefulSet"), false
 	change := func() { a.as(administrator, func() { a.patch("ResourceQuota", "all", "spec: {%s}", limits()) }) }
 	return func() {
 		switch {
 		case !hasWorkload && a.percent(60):
-			spec := map[string]string{"Deployment": distantDeadline, "StatefulSet": "serviceName: web,"}[kind]
+			spec := map[string]string{"Deployment": distantDeadline + " strategy: {type: Recreate},", "StatefulSet": "serviceName: web,"}[kind]
 			a.workload(kind, spec+fmt.Sprint("replicas: ", 2+a.IntN(3)), podSpec())
 			hasWorkload = true
 		case !hasWorkload || a.percent(25):

@@ -55,6 +55,8 @@ impl Components {
             simulated_storage: has_nodes && selection.controllers.iter().any(|name| name == "*"),
             controllers: selection.controllers,
             root_ca_pem: serving.certificate.clone(),
+            // A trust bundle takes only authorities, and envtest passes only the server's own certificate.
+            cluster_trust_bundle: false,
             service_account_key: config.authentication.signing_key.clone().map(PrivateKeyPem),
             ..kelson_controllers::Config::default()
         });

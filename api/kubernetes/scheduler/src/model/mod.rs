@@ -614,6 +614,8 @@ impl Model {
             }
             BindingResult::Refused(why) => {
                 self.binding_failed(&binding, &why, now);
+                // A wait for volumes, devices or an extender can be longer than the backoff.
+                self.queue.prolong_attempt(id, now);
                 self.unreserve(id, now);
                 let was_announced = self.pods.get_mut(&id).is_some_and(|pod| std::mem::take(&mut pod.is_announced));
                 let nominated = self.withdraw_nomination(id).or_else(|| was_announced.then(|| "".into()));
@@ -661,9 +663,6 @@ impl Model {
         }
         if let Some(tracked) = self.pods.get_mut(&id) {
             tracked.stage = PodStage::Pending;
-        }
-        if self.has_extender(id, |extender| extender.bind.is_some()) {
-            self.queue.prolong_attempt(id, now);
         }
         let before = self.queue.depths();
         self.queue.retry(id, now);

@@ -94,11 +94,11 @@ fn a_refused_binding_frees_its_place_and_backs_off() {
     let mut world = World::new(&["n"]);
     world.see(&pending("a"), 0);
     let sent = world.schedule(0);
-    assert!(world.end(&sent[0], BindingResult::Refused("no".into()), 10).is_none());
-    assert!(world.schedule(999).is_empty());
-    assert_eq!(world.model.next_wake(), Some(1_000));
+    assert!(world.end(&sent[0], BindingResult::Refused("no".into()), 5_000).is_none());
+    assert!(world.schedule(5_999).is_empty(), "the backoff counts from the refusal");
+    assert_eq!(world.model.next_wake(), Some(6_000));
     let report = world.model.next_report().expect("reported");
-    assert_eq!(names(&world.schedule(1_000)), ["a"]);
+    assert_eq!(names(&world.schedule(6_000)), ["a"]);
     assert_eq!((report.reason, &*report.message), ("SchedulerError", "no"));
 }
 

@@ -260,7 +260,7 @@ def prepare(workspace: Workspace) -> None:
     separate_binder(tests / "volumescheduling")
     adapt_device_tests(tests / "dra")
     shorten_setup(tests / PERF)
-    # Kelson serves DeviceClasses only as v1, which has the same fields.
+    # The API server is started without the beta versions, and v1 has the same fields.
     for template in (tests / PERF).glob("dra/templates/deviceclass-*.yaml"):
         template.write_text(template.read_text().replace("resource.k8s.io/v1beta2", "resource.k8s.io/v1"))
     for unit_test in (tests / PERF).glob("*_test.go"):

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use kelson_wire::clock;
 use kelson_wire::kube::informer::{Index, Informer, Startable};
-use kelson_wire::kube::{Client, Gvr, Keyed, ListParams, ObjectMeta, OwnerReference};
+use kelson_wire::kube::{ApiError, Client, Gvr, Keyed, ListParams, ObjectMeta, OwnerReference};
 use parking_lot::{Mutex, RwLock};
+use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
@@ -18,10 +20,14 @@ use crate::dependents::DependentIndex;
 use crate::discovery::Discovery;
 use crate::features::Features;
 use crate::pod_labels::PodsByLabels;
+use crate::quota_counts::PendingCounts;
 use crate::view::{
     ClusterRole, ConfigMap, ControllerRevision, CronJob, DaemonSet, Deployment, DisruptionBudget, EndpointSlice,
     Endpoints, Job, Lease, Namespace, Node, PartialObject, Pod, ReplicaSet, Service, StatefulSet, VolumeClaim,
 };
+
+/// Time between two checks whether a quota has been counted.
+const COUNT_POLL: Duration = Duration::from_millis(20);
 
 /// Objects by the uid of their controller.
 pub(crate) type ByOwner<T> = Arc<DependentIndex<T>>;
@@ -76,6 +82,7 @@ pub(crate) struct ControllerContext {
     pub slices: Arc<Informer<EndpointSlice>>,
     /// EndpointSlices by `namespace/service`.
     pub slices_by_service: Arc<Index<Arc<str>, EndpointSlice>>,
+    pub quota_counts: Arc<PendingCounts>,
     /// Informers that single controllers have requested with [`ControllerContext::watch`].
     requested: Arc<Mutex<Vec<Arc<dyn Startable>>>>,
     /// Those of them that [`ControllerContext::take_requested`] has not returned yet.
@@ -157,12 +164,29 @@ impl ControllerContext {
             requested: Arc::default(),
             just_requested: Arc::default(),
             removal_handlers: Arc::default(),
+            quota_counts: Arc::default(),
         }
     }
 
     /// Returns a context with the same informers and another client.
     pub(crate) fn with_client(&self, client: Client) -> Arc<ControllerContext> {
         Arc::new(ControllerContext { client, ..self.clone() })
+    }
+
+    /// Creates a pod of a workload, and returns its name. If it is forbidden while a quota still counts pods that have
+    /// ended, it is tried once more after that count.
+    pub(crate) async fn create_pod(&self, namespace: &str, pod: &impl Serialize) -> Result<String, ApiError> {
+        let is_pending = |since| self.quota_counts.is_pending(namespace, since, clock::Instant::now());
+        let was_pending = is_pending(clock::Instant::now());
+        let created = self.client.create_named(&Gvr::PODS, namespace, pod).await;
+        let refused_at = clock::Instant::now();
+        if !matches!(created, Err(ApiError::Status { code: 403, .. })) || !(was_pending || is_pending(refused_at)) {
+            return created;
+        }
+        while is_pending(refused_at) {
+            clock::sleep_until("resource quota", clock::Instant::now() + COUNT_POLL).await;
+        }
+        self.client.create_named(&Gvr::PODS, namespace, pod).await
     }
 
     /// Returns the client for one resource.

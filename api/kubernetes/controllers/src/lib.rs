@@ -40,6 +40,7 @@ mod periodic;
 mod pod_group;
 mod pod_labels;
 mod queue_metrics;
+mod quota_counts;
 mod replicaset;
 mod resource_claim;
 mod resource_quota;

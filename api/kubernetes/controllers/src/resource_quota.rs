@@ -203,14 +203,17 @@ impl ResourceQuotas {
 
     /// Queues the quotas of a namespace that count a resource.
     fn recount(&self, gvr: &Gvr, namespace: &str) {
-        self.queue_each(self.by_namespace.get(namespace).into_iter().filter(|quota| quota.counts(gvr)));
+        for quota in self.by_namespace.get(namespace).into_iter().filter(|quota| quota.counts(gvr)) {
+            let key = Key::from(quota.metadata.key());
+            if *gvr == Gvr::PODS {
+                self.context.quota_counts.request(key.clone(), clock::Instant::now());
+            }
+            self.queue.add(key);
+        }
     }
-}
 
-queued!(ResourceQuotas, "resource quota");
-
-impl Controller for ResourceQuotas {
-    async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
+    /// Writes the usage of a quota. Returns the time until the next count.
+    async fn count(&self, key: &Key) -> Result<Option<Duration>, Error> {
         let Some(known) = self.quotas.get(key) else { return Ok(None) };
         let served = self.context.discovery.cached().await;
         let client = &self.context.client;
@@ -272,6 +275,17 @@ impl Controller for ResourceQuotas {
         // Zero turns the counts without a change off.
         let resync = Some(self.context.config.resource_quota_sync_period).filter(|period| !period.is_zero());
         failures.pop().map_or(Ok(resync.map(periodic::delay)), |(_, error)| Err(error.into()))
+    }
+}
+
+queued!(ResourceQuotas, "resource quota");
+
+impl Controller for ResourceQuotas {
+    async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
+        let begun = clock::Instant::now();
+        let next = self.count(key).await?;
+        self.context.quota_counts.finish(key, begun);
+        Ok(next)
     }
 }
 

@@ -227,7 +227,7 @@ impl DaemonSets {
         let (created, outcome) = slow_start(plan.create.len(), 1, async |at| {
             let mut pod = body.clone();
             node_requirements::assign_node(pod.json_mut(), &plan.create[at]);
-            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, &pod).await?;
+            let name = self.context.create_pod(&meta.namespace, &pod).await?;
             let message = format!("Created pod: {name}");
             self.events.normal(&Gvr::DAEMON_SETS, meta, "SuccessfulCreate", &message);
             Ok(())

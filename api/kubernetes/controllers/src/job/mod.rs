@@ -168,7 +168,7 @@ impl Jobs {
         let (created, outcome) = slow_start(pods.len(), 1, async |at| {
             let own = pods[at].index.map(|index| indexed(&plain, &meta.name, index, pods[at].failures));
             let body = own.as_ref().unwrap_or(&plain);
-            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, body).await;
+            let name = self.context.create_pod(&meta.namespace, body).await;
             // The outcome of the round has only its first error.
             if !matches!(name, Ok(_) | Err(ApiError::Status { code: 400..=499, .. })) {
                 self.uncertain.lock().insert(key.clone());

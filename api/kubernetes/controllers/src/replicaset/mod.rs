@@ -137,7 +137,7 @@ impl ReplicaSets {
                 skipped.fetch_add(1, Ordering::Relaxed);
                 return Ok(());
             }
-            let name = self.context.client.create_named(&Gvr::PODS, &meta.namespace, &body).await?;
+            let name = self.context.create_pod(&meta.namespace, &body).await?;
             let message = format!("Created pod: {name}");
             self.events.normal(&self.gvr, meta, "SuccessfulCreate", &message);
             Ok(())

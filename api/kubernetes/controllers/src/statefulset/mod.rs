@@ -335,7 +335,7 @@ impl StatefulSets {
             false => (&revisions.current, &revisions.names.current),
         };
         let body = pod_body(set, template, new.ordinal, revision);
-        self.context.api(&Gvr::PODS).create(&meta.namespace, &body).await?;
+        self.context.create_pod(&meta.namespace, &body).await?;
 
         Ok(())
     }

@@ -193,8 +193,12 @@ func common(s stage, position int, expected, actual []judged) (found []differenc
 }
 
 // scenarioCircumstances ends a signature, so that a difference can be listed for one case alone.
-func scenarioCircumstances(d difference, steps []string) string {
+func scenarioCircumstances(d difference, steps []string, seed uint64) string {
+	// Odd seeds are handed over to Kubernetes.
+	isUnseen := seed%2 == 1 && strings.Contains(strings.Join(steps, ""), "the hand-over, at once")
 	switch {
+	case strings.Contains(d.signature, "conditions.Unused") && isUnseen && !strings.HasPrefix(d.signature, "hand-over "):
+		return " (before Kubernetes started)"
 	case strings.Contains(d.signature, "PodDisruptionBudget") && strings.Contains(strings.Join(steps, ""), `"app":null`):
 		return " (a pod has lost its label)"
 	case strings.Contains(d.signature, "SuccessfulUpdate") && strings.Contains(strings.Join(steps, ""), `"whenDeleted":"Delete"`):
@@ -222,7 +226,7 @@ func (t trial) judge() object {
 		}
 		hasDiverged := false
 		for _, d := range common(s.stages[result.Stage], position, expected, actual) {
-			if d.signature += scenarioCircumstances(d, steps); signatures[d.signature] == nil {
+			if d.signature += scenarioCircumstances(d, steps, first.Seed); signatures[d.signature] == nil {
 				signatures[d.signature] = object{"length": len(steps), "steps": steps, "stages": stages, "reference": d.reference, "kelson": d.kelson}
 			}
 			hasDiverged = hasDiverged || strings.HasPrefix(d.signature, "exists ")

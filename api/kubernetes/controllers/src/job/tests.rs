@@ -447,3 +447,24 @@ fn a_job_that_is_being_deleted_still_shows_its_pods() {
     model.settle();
     assert_eq!((model.job.status.active, model.job.status.terminating, model.made), (1, Some(0), 2));
 }
+
+#[test]
+fn a_job_that_is_being_deleted_still_misses_its_deadline() {
+    let mut model = Model::new(json!({"parallelism": 2, "activeDeadlineSeconds": 100}));
+    model.settle();
+    model.job.metadata.deletion_timestamp = Some(rfc3339(model.now));
+    model.now += 100;
+    model.run();
+    assert_eq!(model.reason("FailureTarget"), "DeadlineExceeded");
+}
+
+#[test]
+fn a_suspension_completes_a_work_queue_that_has_a_success() {
+    let mut model = Model::new(json!({"parallelism": 3}));
+    model.settle();
+    model.end_one(Phase::Succeeded);
+    model.settle();
+    model.job.spec.suspend = Some(true);
+    model.settle();
+    assert!(model.active() == 0 && model.is("SuccessCriteriaMet") && !model.is("Suspended"));
+}

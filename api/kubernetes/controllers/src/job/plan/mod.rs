@@ -129,6 +129,9 @@ pub(super) fn plan(job: &Job, pods: &[Arc<Pod>], backoff: &mut Backoff, may_writ
         // All pods lose their finalizers.
         planner.plan.release = pods.iter().filter(|pod| is_tracked(pod)).cloned().collect();
         if !is_finished(job) {
+            if !planner.is_decided() && job.status.start_time.is_some() {
+                planner.decide(job.spec.suspend == Some(true));
+            }
             planner.count_pods();
         }
         return planner.plan;
@@ -349,7 +352,10 @@ impl Planner<'_> {
         if !may_write {
             return;
         }
-        self.note_suspension(suspended);
+        // Without `completions`, a Job with one success is complete as soon as a suspension has stopped its pods.
+        if !(suspended && self.job.spec.completions.is_none() && self.succeeded() > 0) {
+            self.note_suspension(suspended);
+        }
         if suspended {
             self.plan.action = Action::PodsDeleted;
             self.plan.retire = self.active();

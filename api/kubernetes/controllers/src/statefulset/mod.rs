@@ -352,18 +352,25 @@ impl StatefulSets {
         let mut outcome = Ok(());
         let batch_of = |pod: &NewPod| plan::batch_of(pod.ordinal - set.spec.ordinals.start);
         let batches: Vec<&[NewPod]> = plan.create.chunk_by(|one, next| batch_of(one) == batch_of(next)).collect();
+        let mut failed_batch = None;
         for batch in batches {
             let (count, result) =
                 slow_start(batch.len(), batch.len(), async |at| self.create(set, revisions, batch[at]).await).await;
             (created, outcome) = (created + count, result);
             if outcome.is_err() {
+                failed_batch = batch.first().map(batch_of);
                 break;
             }
         }
         self.expectations.created(key, plan.create.len() - created);
-        // While a pod cannot be created, neither an update nor a scale-down takes running ones away.
+        // While a pod cannot be created, neither an update nor a scale-down takes running ones away. As in
+        // Kubernetes, finished ones stay too if they are in a later batch.
+        let is_reached = |pod: &Pod| {
+            let position = set.ordinal(&pod.metadata.name).map(|ordinal| ordinal - set.spec.ordinals.start);
+            position.map(plan::batch_of) <= failed_batch
+        };
         let (doomed, spared): (Vec<_>, Vec<_>) =
-            plan.delete.iter().partition(|pod| outcome.is_ok() || pod.is_finished());
+            plan.delete.iter().partition(|pod| outcome.is_ok() || pod.is_finished() && is_reached(pod));
         spared.iter().for_each(|pod| self.expectations.deleted(key, &pod.metadata.uid));
         let (_, deleted) = slow_start(doomed.len(), 1, async |at| {
             let pod = &doomed[at].metadata;

@@ -131,6 +131,23 @@ async fn a_failed_job_stops_its_pods_while_its_status_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stateful_set_keeps_a_failed_pod_behind_one_that_it_cannot_create() {
+    let (cluster, rule) = refusing_cluster().await;
+    let mut set = deployment(2);
+    set["spec"]["podManagementPolicy"] = json!("Parallel");
+    cluster.create(&Gvr::STATEFUL_SETS, set).await;
+    cluster.until(&Gvr::STATEFUL_SETS, "web", |found| is_rolled_out(found, 2)).await;
+    *rule.lock() = Some((Method::POST, "/pods$"));
+    cluster.delete(&Gvr::PODS, "web-0", json!({"gracePeriodSeconds": 0})).await;
+    event(&cluster, "StatefulSet", "FailedCreate", 1).await;
+    let failed = json!({"status": {"phase": "Failed"}});
+    cluster.client.patch::<Value>(&Gvr::PODS, "default", "web-1", "status", PatchKind::Merge, &failed).await.unwrap();
+    cluster.until(&Gvr::STATEFUL_SETS, "web", |found| found["status"]["readyReplicas"].as_u64() < Some(1)).await;
+    let pod = cluster.get(&Gvr::PODS, "web-1").await;
+    assert!(pod["status"]["phase"] == "Failed" && pod["metadata"]["deletionTimestamp"].is_null(), "{pod}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stateful_set_that_cannot_create_pods_deletes_no_running_one() {
     let (cluster, rule) = refusing_cluster().await;
     let mut set = deployment(1);

@@ -199,7 +199,8 @@ func scenarioCircumstances(d difference, steps []string, seed uint64) string {
 	switch {
 	case strings.Contains(d.signature, "conditions.Unused") && isUnseen && !strings.HasPrefix(d.signature, "hand-over "):
 		return " (before Kubernetes started)"
-	case strings.Contains(d.signature, "PodDisruptionBudget") && strings.Contains(strings.Join(steps, ""), `"app":null`):
+	case (strings.Contains(d.signature, "PodDisruptionBudget") || strings.Contains(d.signature, "FailedCreate from statefulset")) &&
+		strings.Contains(strings.Join(steps, ""), `"app":null`):
 		return " (a pod has lost its label)"
 	case strings.Contains(d.signature, "SuccessfulUpdate") && strings.Contains(strings.Join(steps, ""), `"whenDeleted":"Delete"`):
 		return " (owns its claims)"

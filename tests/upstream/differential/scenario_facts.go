@@ -18,6 +18,7 @@ var (
 	generatedPattern  = regexp.MustCompile(`-[b-df-hj-np-tv-xz24-9]{5}\b`)
 	attachmentPattern = regexp.MustCompile(`csi-[0-9a-f]{64}`)
 	webhookPattern    = regexp.MustCompile(`127\.0\.0\.1:\d+`)
+	setNamePattern    = regexp.MustCompile(`web-[b-df-hj-np-tv-xz24-9]{6,10}\b`)
 	agePattern        = regexp.MustCompile(`^(\d+[smhdy]){1,2}$`)
 )
 
@@ -82,6 +83,10 @@ func tidy(kind string, o any) any {
 			}
 			if slices.Contains(progressReasons, textAt(condition, "reason")) {
 				condition = with(without(condition, "message"), "$progress", "reason")
+			}
+			// A message stays as long as its reason, so it names the ReplicaSet that was first seen with that reason.
+			if message := textAt(condition, "message"); kind == "Deployment" && message != "" {
+				condition = with(condition, setNamePattern.ReplaceAllString(message, "web-$$hash"), "message")
 			}
 			byType[name] = condition
 		}

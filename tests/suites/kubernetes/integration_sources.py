@@ -15,7 +15,7 @@ from lib.releases import UPSTREAM
 
 KUBERNETES, EXTENSIONS = "k8s.io/kubernetes", "k8s.io/apiextensions-apiserver"
 
-# Folders below test/integration whose tests reach no API server or controller that Kelson replaces.
+# Folders below test/integration whose tests are in the suite of the scheduler, or reach nothing that Kelson replaces.
 LEFT_OUT = re.compile(
     r"(scheduler|scheduler_perf|volumescheduling|dra|ipamperf|logs|kubelet|cloudprovider|controllermanager"
     r"|openshift|objectmeta|metrics/nativehistograms)(/|$)"

@@ -25,7 +25,7 @@ const INPUTS: usize = 500;
 const MAX_REQUESTS: usize = 12;
 /// Messages with the code 500 that are no faults: those of Kubernetes for some malformed writes, and that of a gateway
 /// that cannot call kubelets.
-const EXPECTED: [&str; 12] = [
+const EXPECTED: [&str; 13] = [
     "cannot merge lists without merge key",
     "does not contain declared merge key",
     "expected a []interface {}",
@@ -35,6 +35,7 @@ const EXPECTED: [&str; 12] = [
     "merging lists cannot yet be specified",
     "no credentials for kubelets",
     "resourceVersion should not be set",
+    "the scale of a custom resource cannot be applied",
     "the spec replicas field",
     "The order in patch list",
     "unknown patch type",

@@ -323,9 +323,11 @@ pub fn folder_of(link: Link) -> String {
     format!("{SET_ASIDE_PREFIX}{}", link.id)
 }
 
+/// Damaged files and copies of dictionaries belong to their log: a repair would take them for the history of another.
 fn is_log_file(name: &str) -> bool {
     let is_number = |digits: &str| digits.len() == 16 && u64::from_str_radix(digits, 16).is_ok();
-    name == "spare" || name.strip_suffix(".log").is_some_and(is_number)
+    name == "spare"
+        || [".log", ".damaged", ".dict"].iter().any(|suffix| name.strip_suffix(suffix).is_some_and(is_number))
 }
 
 /// Durably renames `from` if it exists. Never replaces `to`.

@@ -134,6 +134,21 @@ fn the_member_folder_selects_the_data_through_any_history_and_interruptions() {
 }
 
 #[test]
+fn a_restore_leaves_no_file_of_the_previous_log_in_a_separate_folder() {
+    let folder = scratch();
+    let [root, log] = ["data", "wal"].map(|name| folder.path().join(name));
+    write(&files_of(&root, &log), 0);
+    start(&root, &log).unwrap();
+    let previous = ["0000000000000001.damaged", "0000000000000001.dict"].map(|name| log.join(name));
+    write(&previous, 0);
+
+    fs::remove_dir_all(root.join(MEMBER)).unwrap();
+    write(&[root.join(MEMBER).join("snap/db")], 1);
+    assert_eq!(start(&root, &log).unwrap(), Some(1));
+    assert!(!previous.iter().any(|file| file.exists()));
+}
+
+#[test]
 fn the_member_folder_of_a_stopped_member_brings_its_data_back_through_interruptions() {
     for (changes, log) in (0..16).flat_map(|changes| [(changes, "data/log"), (changes, "wal")]) {
         let folder = scratch();

@@ -12,6 +12,7 @@ use super::reader::{self, FileAccess, ValueReader};
 use super::writer::ValueStore;
 use crate::Error;
 use crate::backend::{Backend, Batch, DamagedValue, Space, SpaceKey};
+use crate::compression::{Block, Encoding};
 
 /// The stored record with this key and its pointer; `None` if it has none, or was deleted.
 fn separated(store: &ValueStore, key: &[u8]) -> Result<Option<(DamagedValue, ValuePointer)>, Error> {
@@ -65,6 +66,15 @@ pub(super) fn list(store: &ValueStore, after: Option<&DamagedValue>, limit: usiz
     Ok(found)
 }
 
+/// Lets reads restore the values that are compressed against a repaired one. No other member may have a copy of them.
+fn cache_dictionary(store: &ValueStore, pointer: ValuePointer, value: &[u8]) {
+    if pointer.value.encoding == Encoding::Dictionary
+        && let Ok(dictionary) = Block::plain(value, 0).expand_dictionary(value)
+    {
+        store.segments.current().dictionaries.lock().insert(pointer.segment, pointer.value.block, dictionary);
+    }
+}
+
 /// As [`Backend::repair`].
 pub(super) fn repair(store: &ValueStore, copies: &[(DamagedValue, Bytes)]) -> Result<usize, Error> {
     let mut repaired = Vec::new();
@@ -82,6 +92,7 @@ pub(super) fn repair(store: &ValueStore, copies: &[(DamagedValue, Bytes)]) -> Re
         let mut batch = Batch::default();
         batch.put(Space::Revisions, key, stored);
         store.database.write(batch)?;
+        cache_dictionary(store, pointer, &record[record.len() - pointer.length()..]);
 
         // The file may have lost its name.
         if writer.open_bytes(pointer.segment).is_some() {

@@ -145,3 +145,13 @@ fn one_failed_read_is_enough_to_repair_all_values_of_a_dictionary() {
     assert_eq!(store.backend.repair(&copies(&store)), Ok(4));
     store.check_reads();
 }
+
+#[test]
+fn a_repaired_dictionary_makes_its_values_readable() {
+    let mut store = compressing();
+    store.put_documents(8);
+    flip(&store.segment_files()[0], 1000);
+    scrub(&store.backend).unwrap();
+    assert_eq!(store.backend.repair(&copies(&store)[..1]), Ok(1));
+    store.check_reads();
+}

@@ -506,7 +506,7 @@ async fn bootstrap_or_elect(raft: &Raft, config: &Config) -> Result<(), Error> {
 struct RetentionLimits {
     /// Number of flushes whose log is retained.
     flushes: usize,
-    /// Bytes of log after which the state is flushed.
+    /// Uncompressed bytes of log after which the state is flushed.
     flush_bytes: u64,
     /// Log after snapshots that are being sent ...
     retention: Arc<LogRetention>,
@@ -521,7 +521,7 @@ impl RetentionLimits {
     fn earlier_flushes(&self, applied: u64) -> VecDeque<u64> {
         let Ok(Some((first, _))) = self.log.disk().bounds() else { return VecDeque::new() };
         let entries = applied.saturating_sub(first);
-        let count = (self.log.size() / self.flush_bytes).min(entries);
+        let count = (self.log.disk().uncompressed_size() / self.flush_bytes).min(entries);
         let dropped = count.saturating_sub(self.flushes as u64);
         (dropped + 1..=count).map(|flush| first + entries * flush / count).collect()
     }

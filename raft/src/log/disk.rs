@@ -136,6 +136,11 @@ pub(crate) trait Disk: Send + Sync + 'static {
     /// Used space in bytes.
     fn size(&self) -> u64;
 
+    /// As [`Disk::size`], or the bytes of the entries without compression if these are more. Visits each entry.
+    fn uncompressed_size(&self) -> u64 {
+        self.size()
+    }
+
     /// Location, for error messages.
     fn place(&self) -> String;
 }

@@ -186,6 +186,7 @@ mod tests {
         append(&disk, 120..130);
         check(&disk, 70..130);
         assert_eq!(disk.read(70..130, 2 * entry(70).len()).unwrap().len(), 2, "the limit is in uncompressed bytes");
+        assert!(disk.uncompressed_size() >= 60 * entry(70).len() as u64);
     }
 
     #[test]

@@ -582,6 +582,12 @@ impl Disk for SegmentDisk {
         names.iter().map(|name| fs::metadata(self.dir.join(name)).map_or(0, |meta| meta.len())).sum()
     }
 
+    fn uncompressed_size(&self) -> u64 {
+        let length = |place: &RecordLocation| place.values.expanded_length(place.length as usize) as u64;
+        let entries: u64 = self.shared.read().index.places().iter().map(length).sum();
+        entries.max(self.size())
+    }
+
     fn place(&self) -> String {
         format!("log {}", self.dir.display())
     }

@@ -62,9 +62,10 @@ impl Abstention {
             recovered: Mutex::default(),
         };
         if lost.is_some() && config.force_new_cluster {
-            // Its damaged files stay.
             tracing::warn!(
-                "the new cluster lacks the entries that this member has lost: acknowledged writes may be lost"
+                "the new cluster lacks the entries that this member has lost: acknowledged writes may be lost. The \
+                 files *.damaged of {} keep their values until you delete them",
+                parts.disk.place()
             );
             abstention.lower(None)?;
         }
@@ -93,15 +94,17 @@ impl Abstention {
     /// The loss and its remedy.
     pub(crate) fn describe(&self) -> Option<String> {
         let lost = self.lost()?;
-        let entries = match lost.index {
-            UNKNOWN_INDEX => format!("its last entries of term {}", lost.leader_id.term),
-            index => format!("entries up to {index}"),
+        let logged = self.disk.bounds().ok().flatten().map(|(_, last)| last + 1);
+        let next = logged.or_else(|| log::purged_end(&*self.disk).ok()).unwrap_or(0);
+        let (entries, needed) = match lost.index {
+            UNKNOWN_INDEX => (format!("its last entries of term {}", lost.leader_id.term), "each voter must answer"),
+            index => (format!("entries up to {index}"), "one good copy of each entry is enough"),
         };
         Some(format!(
-            "{} has lost {entries}, so acknowledged writes may be lost here. This member votes for no member that \
-             lacks them{}start the other members: one good copy of each entry is enough. If there is none, restore a \
+            "{} has lost {entries} and ends before entry {next}, so acknowledged writes may be lost here. This member \
+             votes for no member that lacks them{}start the other members: {needed}. If that is impossible, restore a \
              backup (kelson snapshot restore), or give the entries up: keep a copy of all data directories, start the \
-             member with the highest raft index with --force-new-cluster, and add the others again",
+             member whose log ends last with --force-new-cluster, and add the others again",
             self.disk.place(),
             remedy::SEPARATOR
         ))
@@ -194,7 +197,7 @@ impl Abstention {
         Ok(has_more)
     }
 
-    /// Keeps the entries from the state up to the lost one for [`Abstention::restore_entries`].
+    /// Keeps the entries from the state up to the lost one, or up to a gap, for [`Abstention::restore_entries`].
     pub(super) fn keep_recovered(&self, entries: Run) {
         *self.recovered.lock() = Some(entries);
     }

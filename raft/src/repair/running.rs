@@ -14,14 +14,18 @@ use tokio::time::Instant;
 use super::{
     deference::{Deference, Support},
     peer_list::PeerList,
-    sources::{Requirement, Sources, commits_alone},
+    sources::{Requirement, Round, Sources, commits_alone},
 };
 use crate::{
     Config, Data, Error,
     cluster::{history, sole_member},
     codec::Identity,
     healing::{Repair, count_repair},
-    log::{self, runs::Chain, segment::UNKNOWN_INDEX},
+    log::{
+        self,
+        runs::{Chain, Run},
+        segment::UNKNOWN_INDEX,
+    },
     peer::{Dial, PeerServer},
     runtime::task::{blocking, next_round},
     state::applied::log_id,
@@ -190,8 +194,7 @@ impl StateRepair {
 
         let mut chain = Chain::new(handles.reader.applied().map(log_id), lost);
         while let Some(wanted) = chain.wanted() {
-            let own = handles.abstention.entries(chain.first_index(), wanted).await.unwrap_or_default();
-            if chain.extend(&own) || round.extend(&mut chain).await {
+            if self.extend(&mut chain, &mut round).await {
                 continue;
             }
             // Members that have purged the entry have it in their state.
@@ -203,6 +206,14 @@ impl StateRepair {
             if source.is_err() && self.recover_dictionaries(sources, chain.first_index(), lost).await {
                 return Ok(false);
             }
+            if source.is_err()
+                && silent.is_empty()
+                && let Some(entries) = self.entries_before(wanted, sources).await
+            {
+                tracing::warn!("no member has log entry {}, but the others have supplied earlier ones", wanted.index);
+                handles.abstention.keep_recovered(entries);
+                return Ok(true);
+            }
             let source =
                 source.map_err(|_| format!("no member that answers has log entry {}{silent}", wanted.index))?;
             check_room(&self.path, handles.reader.size_bytes())?;
@@ -212,6 +223,31 @@ impl StateRepair {
         tracing::info!("the other members have supplied the lost log entries");
         handles.abstention.keep_recovered(entries);
         Ok(true)
+    }
+
+    /// Adds the next missing entries of `chain`. Returns whether this member or another one has had any.
+    async fn extend(&self, chain: &mut Chain, round: &mut Round) -> bool {
+        let Some(wanted) = chain.wanted() else { return false };
+        let own = self.server.handles.abstention.entries(chain.first_index(), wanted).await.unwrap_or_default();
+        chain.extend(&own) || round.extend(chain).await
+    }
+
+    /// The entries after the state, up to the first one that no member has, if they reach further than the log. A
+    /// forced cluster would otherwise lose them too. Only an entry of the leader of `missing` is known to precede it.
+    async fn entries_before(&self, mut missing: LogId, sources: &mut Sources) -> Option<Run> {
+        let handles = &self.server.handles;
+        let own = handles.log.clone().get_log_state().await.ok()?.last_log_id;
+        let mut round = sources.ask().await;
+        loop {
+            let last = LogId::new(missing.leader_id, missing.index.checked_sub(1)?);
+            if own.is_some_and(|own| own >= last || own.index >= last.index) {
+                return None;
+            }
+            let mut chain = Chain::new(handles.reader.applied().map(log_id), last);
+            while self.extend(&mut chain, &mut round).await {}
+            let Some(earlier) = chain.wanted() else { return chain.finish() };
+            missing = earlier;
+        }
     }
 
     /// Each member chooses its own dictionaries, so an entry can be intact on all of them and depend on a different

@@ -361,6 +361,32 @@ async fn members_that_have_all_lost_different_entries_complete_each_other() {
 }
 
 #[tokio::test]
+async fn a_forced_member_has_the_entries_before_the_first_one_that_all_have_lost() {
+    let cluster = Cluster::empty(&MEMBERS).await;
+    for count in 1..=3 {
+        cluster.write(1, &format!("key{count}"), 1).await;
+        cluster.agree(count).await;
+    }
+    cluster.kill(&MEMBERS).await;
+    for (id, key) in [(1, "key1/0"), (1, "key3/0"), (2, "key3/0"), (3, "key3/0")] {
+        let (file, at) = find(&cluster.path(id), key);
+        flip(&file, at);
+    }
+    for id in MEMBERS {
+        cluster.start(id).await.unwrap();
+    }
+    assert_eq!(tokio::time::timeout(DEADLINE, cluster.node(1).stopped()).await, Ok(Err(Error::Replaced)));
+    assert_eq!(cluster.stop(1).await, Err(Error::Replaced));
+    for id in [2, 3] {
+        cluster.stop(id).await.unwrap();
+    }
+
+    let forced = Node::open(Config { force_new_cluster: true, ..cluster.config(1) }).await.unwrap();
+    assert_eq!(dump(&forced).len(), 2);
+    forced.shutdown().await.unwrap();
+}
+
+#[tokio::test]
 async fn members_whose_states_are_all_damaged_apply_their_whole_logs_again() {
     let cluster = Cluster::empty(&MEMBERS).await;
     cluster.write(1, "old", 3).await;

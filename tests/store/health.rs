@@ -54,6 +54,7 @@ fn learner(program: &Path) -> String {
     let mut alarm = json!({"action": "ACTIVATE", "memberID": id, "alarm": "NOSPACE"});
     post(&voter, "/v3/maintenance/alarm", &alarm);
     until(&learner, "/health", "NOSPACE");
+    until(&learner, "/metrics", "etcd_debugging_server_alarms{alarm_type=\"NOSPACE\",server_id=");
     told.push_str(&answers("a voter with the alarm NOSPACE", &voter));
     told.push_str(&answers("a learner with the alarm NOSPACE", &learner));
     alarm["alarm"] = json!("CORRUPT");

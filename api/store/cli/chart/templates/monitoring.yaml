@@ -36,6 +36,11 @@ spec:
       for: 5m
       labels: {severity: critical, {{ $labels }}}
       annotations: {summary: The store has used 80% of its quota. Keep less history or raise quotaBytes.}
+    - alert: KelsonStoreAlarm
+      expr: etcd_debugging_server_alarms{{ $members }} > 0
+      for: 1m
+      labels: {severity: critical, {{ $labels }}}
+      annotations: {summary: An alarm refuses writes. Remove its cause and run etcdctl alarm disarm.}
     - alert: KelsonStoreSlowDisk
       expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{{ $members }}[5m])) > 0.5
       for: 10m

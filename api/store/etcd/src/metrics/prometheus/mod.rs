@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use kelson_common::process_metrics;
 pub(crate) use kelson_common::prometheus::CONTENT_TYPE;
 use kelson_common::prometheus::{Kind, Labels, TextWriter, number};
+use kelson_engine::AlarmKind;
 use kelson_raft::{SYNC_BUCKETS_US, Stats, SyncStats};
 
 use super::histogram::{Histogram, seconds};
@@ -76,12 +77,25 @@ fn server(page: &mut TextWriter, context: &Context, stats: &Stats) {
     page.counter("etcd_server_learner_promote_successes", "Learners that were made voters.", promotions(counters));
     let quota = number(context.quota.limit() as f64);
     page.gauge("etcd_server_quota_backend_bytes", "Most bytes that the state may take.", quota);
+    alarms(page, context);
     atomic_gauge(page, "etcd_server_client_connections", "Open client connections.", &counters.connections);
     page.describe("etcd_network_known_peers", Kind::Gauge, "Members, by who tells of them.");
     for member in context.node.members() {
         let local = format!("{:x}", status.member_id);
         let remote = format!("{:x}", member.id);
         page.sample("etcd_network_known_peers", &[("Local", &local), ("Remote", &remote)], 1);
+    }
+}
+
+fn alarms(page: &mut TextWriter, context: &Context) {
+    let name = "etcd_debugging_server_alarms";
+    let alarms = context.node.reader().alarms();
+    if !alarms.is_empty() {
+        page.describe(name, Kind::Gauge, "Active alarms, by member and type.");
+    }
+    for alarm in alarms.iter() {
+        let kind = if alarm.kind == AlarmKind::NoSpace { "NOSPACE" } else { "CORRUPT" };
+        page.sample(name, &[("alarm_type", &kind), ("server_id", &format_args!("{:x}", alarm.member))], 1);
     }
 }
 

@@ -49,6 +49,10 @@ async fn three_members_with_tls_keep_a_key_through_a_restart_and_a_lost_director
     assert!(client(&members[0], Some(anonymous)).get("key".into()).await.is_err());
     members.into_iter().for_each(|member| member.stop().unwrap());
 
+    fs::create_dir_all(path("of-etcd/member/snap")).unwrap();
+    let refused = Member::builder("a", cluster.clone()).data_dir(path("of-etcd")).peer_tls(tls.clone()).start();
+    assert!(matches!(refused, Err(Error::InvalidSetting { setting: "data_dir", .. })), "{refused:?}");
+
     fs::remove_dir_all(path("a")).unwrap();
     let members = NAMES.map(start);
     assert_eq!(client(&members[0], Some(known)).get("key".into()).await.unwrap().object.unwrap().value, "value");

@@ -152,6 +152,10 @@ impl MemberBuilder {
                 return Err(Error::invalid("builder", format!("{url} needs a fixed port")));
             }
         }
+        if self.data_dir.as_ref().is_some_and(|dir| dir.join("member").exists() && !dir.join("state").exists()) {
+            let why = "its data is in the folder `member`, as etcd keeps it: convert it with `kelson snapshot restore`";
+            return Err(Error::invalid("data_dir", why));
+        }
         let unlisted = || Error::invalid("builder", format!("add {:?} to the list of members", self.name));
         let peer_url = by_name.get(&self.name).ok_or_else(unlisted)?;
         let peers = Port::bind(peer_url, self.bind_address, Serves::Peers, self.peer_tls)?;

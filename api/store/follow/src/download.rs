@@ -5,7 +5,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use kelson_wire::remote::SnapshotStream;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 
 use crate::error::{Error, Result};
 
@@ -26,7 +26,7 @@ pub async fn download(
 ) -> Result<String> {
     let failed = Error::at("cannot write", path);
     let mut out = BufWriter::with_capacity(1 << 20, file);
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     let mut held: Vec<u8> = Vec::new();
     let mut version = String::new();
     let mut done = 0;
@@ -47,7 +47,7 @@ pub async fn download(
         let text = format!("sha256 checksum not found [bytes: {done}]: the snapshot broke off, try again");
         return Err(Error::Failed(text));
     }
-    if hash.finalize()[..] != held[..] {
+    if hash.finish().as_ref() != &held[..] {
         let text = "the snapshot does not match its SHA-256: it was damaged on its way, try again";
         return Err(Error::Failed(text.into()));
     }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use kelson_bolt::Db;
 use kelson_common::sha256;
 use kelson_process::progress::Progress;
-use sha2::{Digest, Sha256};
+use ring::digest;
 
 /// Bytes of the checksum.
 const SUM: u64 = 32;
@@ -64,7 +64,7 @@ pub fn copy_with_sum(mut pages: File, mut target: &File) -> io::Result<()> {
 }
 
 fn check(file: &File, length: u64) -> Result<()> {
-    let mut hash = Sha256::new();
+    let mut hash = digest::Context::new(&digest::SHA256);
     let mut progress = Progress::bytes("checking", length);
     let mut buffer = vec![0; 1 << 20];
     let mut rest = file.take(length - SUM);
@@ -81,7 +81,7 @@ fn check(file: &File, length: u64) -> Result<()> {
     progress.finish();
     let mut stored = [0; SUM as usize];
     file.read_exact_at(&mut stored, length - SUM)?;
-    if hash.finalize()[..] != stored {
+    if hash.finish().as_ref() != stored {
         bail!("its content does not match its SHA-256: it is damaged (--skip-hash-check takes it all the same)");
     }
     Ok(())

@@ -15,7 +15,7 @@ use futures_util::stream;
 use kelson_raft::Node;
 use kelson_wire::pb::etcdserverpb::SnapshotResponse;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
+use ring::digest::{Context, SHA256};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -104,7 +104,7 @@ impl Client {
     /// Sends a snapshot by way of a file in `folder`, or directly if there is none or the file does not fit.
     fn send(&self, node: &Node, folder: Option<&Path>) -> Result<(), Status> {
         let is_wanted = || !self.pieces.is_closed() && !self.shutdown.is_cancelled() && Instant::now() < self.until;
-        let hash = Arc::new(Mutex::new(Sha256::new()));
+        let hash = Arc::new(Mutex::new(Context::new(&SHA256)));
         let chunks = |remaining, is_pinned| Chunks { client: self.clone(), remaining, is_pinned, hash: hash.clone() };
         match folder.map(|folder| save(node, folder, &is_wanted)) {
             Some(Ok((mut file, size))) => {
@@ -123,8 +123,8 @@ impl Client {
             }
             Some(Err(error)) => return Err(self.status(&error)),
         }
-        let sum = std::mem::take(&mut *hash.lock()).finalize();
-        self.piece(0, Bytes::copy_from_slice(&sum), false)
+        let sum = hash.lock().clone().finish();
+        self.piece(0, Bytes::copy_from_slice(sum.as_ref()), false)
     }
 
     fn piece(&self, remaining_bytes: u64, blob: Bytes, is_pinned: bool) -> Result<(), Status> {
@@ -162,7 +162,7 @@ struct Chunks {
     /// Bytes of the file that are not sent yet.
     remaining: u64,
     is_pinned: bool,
-    hash: Arc<Mutex<Sha256>>,
+    hash: Arc<Mutex<Context>>,
 }
 
 impl Write for Chunks {
@@ -217,7 +217,7 @@ mod tests {
             }
             sending.await.unwrap().unwrap();
             let (file, sum) = bytes.split_at(size.unwrap());
-            assert!(file.len() > 2_300_000 && Sha256::digest(file)[..] == *sum);
+            assert!(file.len() > 2_300_000 && ring::digest::digest(&SHA256, file).as_ref() == sum);
             snapshots.push(bytes);
         }
         assert!(snapshots[0] == snapshots[1]);

@@ -201,6 +201,11 @@ impl Survey {
         let promises = remains.promises().filter(|_| self.list.is_none() || fs::exists(self.dir.log_end()));
         #[cfg(feature = "sim")]
         let promises = promises.filter(|_| !crate::sim::planted(crate::sim::Bug::DamagedLogWaits));
+        // The others would refuse it as new. It may also be an emptied member, so they must say what it has promised.
+        let (identity, promises) = match self.others() {
+            Others::Voters if remains.may_have_taken_part() => (codec::encode_identity(owner).into(), None),
+            _ => (identity, promises),
+        };
         self.log = Some(DamagedLog { dir, remains, identity, promises });
         Some(owner)
     }

@@ -198,9 +198,10 @@ pub(super) fn flip(path: &Path, at: usize) {
 }
 
 /// The file of a member's log that has `text`, and its position there.
-fn find(member: &Path, text: &str) -> (PathBuf, usize) {
+fn find(member: &Path, text: &(impl AsRef<[u8]> + ?Sized)) -> (PathBuf, usize) {
+    let text = text.as_ref();
     let position = |file: PathBuf| {
-        let at = fs::read(&file).unwrap().windows(text.len()).position(|part| part == text.as_bytes())?;
+        let at = fs::read(&file).unwrap().windows(text.len()).position(|part| part == text)?;
         Some((file, at))
     };
     files(&member.join("log"), ".log").into_iter().find_map(position).expect("the text in the log")
@@ -285,6 +286,24 @@ async fn a_lost_vote_is_not_replaced_while_a_member_is_down_that_may_have_got_it
     cluster.start(2).await.unwrap();
     cluster.start(3).await.unwrap();
     cluster.agree(33).await;
+    cluster.end().await;
+}
+
+#[tokio::test]
+async fn a_member_that_has_lost_the_record_of_its_first_start_is_not_taken_for_an_emptied_one() {
+    let cluster = Cluster::empty(&MEMBERS).await;
+    cluster.write(3, "old", 1).await;
+    cluster.agree(1).await;
+    eventually("a list of peers", || cluster.path(3).join("peers").exists()).await;
+    cluster.stop(3).await.unwrap();
+    let (file, at) = find(&cluster.path(3), &codec::encode_identity(codec::Identity { cluster: 77, node: 3 }));
+    flip(&file, at);
+    flip(&cluster.path(3).join("log-end"), 3);
+
+    cluster.start(3).await.unwrap();
+    assert!(!cluster.node(3).inner.handles.transport.bootstrap.is_new());
+    cluster.write(1, "new", 1).await;
+    cluster.agree(2).await;
     cluster.end().await;
 }
 

@@ -130,6 +130,12 @@ impl LogRemains {
         marked.or_else(|| self.identity.clone())
     }
 
+    /// Whether the intact frames call the data new, although a damaged one may have said that it has taken part.
+    pub(crate) fn may_have_taken_part(&self) -> bool {
+        self.mark.as_ref().is_none_or(|mark| mark.summary.is_none())
+            && self.identity.as_ref().is_some_and(codec::is_new)
+    }
+
     /// The vote of the undamaged log, and its last entry or an upper bound for it. `None` if a vote may be lost.
     pub(crate) fn promises(&self) -> Option<(Option<LocalVote>, Option<LogId>)> {
         let marked = self.mark.as_ref().and_then(|mark| Some((mark, mark.summary.as_ref()?)));

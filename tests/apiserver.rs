@@ -72,7 +72,7 @@ fn a_restriction_that_would_not_hold_ends_the_start() {
         ("--requestheader-extra-headers-prefix=a,", "empty value in"),
         ("--client-ca-file=DIR/ca.crt --requestheader-client-ca-file=DIR/ca.crt", "overlapping certificates"),
         ("--admission-control=AlwaysDeny --disable-admission-plugins=Priority", "mutually exclusive"),
-        ("--tls-curve-preferences=25", "none of the key exchange groups"),
+        ("--tls-curve-preferences=30", "none of the key exchange groups"),
         (kubelets, "is empty"),
     ] {
         let line = format!("{needed} --secure-port={} {flags}", free_port());
@@ -228,6 +228,7 @@ fn the_flags_of_tls_decide_what_clients_are_offered() {
     assert!(
         plane.handshake(&["-groups", "X25519:P-256"]).is_none() && plane.handshake(&["-groups", "P-384"]).is_some()
     );
+    assert!(Plane::start().handshake(&["-groups", "P-521"]).is_some());
     assert!(plane.handshake(&["-tls1_2"]).is_none() && plane.handshake(&["-tls1_3"]).is_some());
 }
 

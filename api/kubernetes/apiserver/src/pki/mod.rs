@@ -8,6 +8,7 @@ pub(crate) mod bundle;
 mod file;
 mod handshake;
 mod identity;
+mod key_exchange;
 pub(crate) mod tls;
 
 pub use authority::Authority;

@@ -19,6 +19,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::authority::{bad, der, hosts_of};
 use super::handshake::{Clients, Handshake, ServerNames};
+use super::key_exchange::SERVER_GROUPS;
 use super::{Authority, Identity};
 use crate::auth::ClientCertificate;
 use crate::{Error, User};
@@ -114,9 +115,11 @@ impl ServerTls {
         let has_tls12 = !options.is_tls13_only && cipher_suites.iter().any(|suite| suite.tls13().is_none());
         let versions = if has_tls12 { rustls::ALL_VERSIONS } else { &[&version::TLS13] };
         let mut provider = CryptoProvider { cipher_suites, ..kelson_common::tls::crypto_provider() };
+        provider.kx_groups.extend(SERVER_GROUPS);
         provider.kx_groups.retain(|group| groups.is_empty() || groups.contains(&u16::from(group.name())));
         if provider.kx_groups.is_empty() {
-            let why = "none of the key exchange groups is supported: add 23 (P-256), 24 (P-384) or 29 (X25519)";
+            let why = "none of the key exchange groups is supported: add 23 (P-256), 24 (P-384), 25 (P-521), \
+                       29 (X25519) or 4588 (X25519MLKEM768)";
             return Err(Error::Certificate(why.into()));
         }
         let handshake = Arc::new(Handshake::new(by_name(identity, &options.named)?));

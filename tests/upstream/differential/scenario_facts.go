@@ -19,7 +19,9 @@ var (
 	attachmentPattern = regexp.MustCompile(`csi-[0-9a-f]{64}`)
 	webhookPattern    = regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	setNamePattern    = regexp.MustCompile(`web-[b-df-hj-np-tv-xz24-9]{6,10}\b`)
-	agePattern        = regexp.MustCompile(`^(\d+[smhdy]){1,2}$`)
+	// A disruption budget names whichever of these pods its controller has come to first.
+	orphanPattern = regexp.MustCompile(`(found no controllers for pod \\")[^\\]+`)
+	agePattern    = regexp.MustCompile(`^(\d+[smhdy]){1,2}$`)
 )
 
 // stableName returns a name without its random part. An attachment is named after its volume and its node.
@@ -43,6 +45,7 @@ func (m masker) mask(document any) any {
 	})
 	text = attachmentPattern.ReplaceAllString(text, "csi-*")
 	text = generatedPattern.ReplaceAllString(text, "-*")
+	text = orphanPattern.ReplaceAllString(text, "${1}*")
 	text = podAddressPattern.ReplaceAllString(text, "$$address")
 	text = webhookPattern.ReplaceAllString(text, "$$webhook")
 	return decode([]byte(versionPattern.ReplaceAllString(text, "${1}$$version")))

@@ -175,6 +175,26 @@ for number := range 10000 {
 }
 """
 
+# A second run of TestAPIServerTracing, which expects no internal steps.
+REQUEST_TRACING = """
+var withoutInternalSteps bool
+
+func TestRequestTracing(t *testing.T) {
+    withoutInternalSteps = true
+    TestAPIServerTracing(t)
+}
+
+func requestSpans(all traceExpectation) (kept traceExpectation) {
+    for _, span := range all {
+        if !regexp.MustCompile(`etcd3$|^cacher[.]|^SerializeObject$|^WatchServer[.]`).MatchString(span.name) {
+            span.events = nil
+            kept = append(kept, span)
+        }
+    }
+    return kept
+}
+"""
+
 
 def add_import(file: Path, package: str) -> None:
     if not re.search(rf'^\t?"{package}"$', file.read_text(), re.MULTILINE):
@@ -240,10 +260,19 @@ def adapt_tests(tests: Path) -> None:
     replace_once(tests / "metrics/metrics_test.go", removed_api, r'\g<0>, "--emulated-version=1.36"')
 
     # These tests expect the hash of the server's host name in metrics. external.go gives the process that name.
+    setting = r'SetHostnameFuncForTests\(("[\w-]+")\)'
     for name in ("oidc/oidc", "cel/static_policy", "admissionwebhook/static_manifest"):
         file = tests / f"apiserver/{name}_test.go"
-        setting = r'SetHostnameFuncForTests\(("\w+")\)'
         file.write_text(re.sub(setting, r'\g<0>; os.Setenv("TEST_HOST_NAME", \1)', file.read_text()))
+    for file in [*tests.glob("apiserver/peerproxy/peer_*_test.go"), *tests.glob("apiserver/discovery/peer_*_test.go")]:
+        file.write_text(re.sub(setting, r"\g<0>; external.NextServerIsPeer(\1)", file.read_text()))
+        add_import(file, f"{KUBERNETES}/test/external")
+
+    tracing = tests / "apiserver/tracing/tracing_test.go"
+    tracing.write_text(tracing.read_text() + REQUEST_TRACING)
+    add_import(tracing, "regexp")
+    filtered = "if withoutInternalSteps {\nnewExpectations = requestSpans(newExpectations)\n}"
+    insert(tracing, start_of("resetExpectations"), filtered)
 
     isolation = tests / "apiserver/flowcontrol/concurrency_test.go"
     insert(isolation, r"^\tqueueLength := 50$", NAMESPACES_TO_EXAMINE)

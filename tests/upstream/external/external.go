@@ -93,6 +93,9 @@ func StartServer(flags Flags, listener net.Listener, healthy bool) (_ *Server, e
 	if err := server.writeCredentials(flags, folder, "https://127.0.0.1:"+port); err != nil {
 		return nil, err
 	}
+	if err := addPeerFlags(flags, folder); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	process, ended, err := start(ctx, "kube-apiserver", slices.Concat(flags.arguments(), gateArguments()))
 	if err != nil {

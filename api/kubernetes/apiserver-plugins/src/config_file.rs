@@ -18,7 +18,7 @@ use crate::metrics::{Metric, Registry, hash_label};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polls until contents that failed for a passing reason are tried again.
 const RETRY_POLLS: u32 = 60;
-/// The API versions of the files for authentication and authorization.
+/// The API versions of the files for authentication, authorization and tracing.
 pub(crate) const ACCESS_VERSIONS: [&str; 3] =
     ["apiserver.config.k8s.io/v1", "apiserver.config.k8s.io/v1beta1", "apiserver.config.k8s.io/v1alpha1"];
 

@@ -19,6 +19,7 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 mod token_bucket;
+pub mod traces;
 mod ttl_cache;
 pub mod webhook;
 pub mod zpages;

@@ -10,6 +10,7 @@ use kelson_wire::store::{BackendError, Changes, Got, ListOptions, Listed, Store,
 use rustc_hash::FxHashMap;
 
 use crate::metrics::{Metric, REQUEST_BUCKETS, Registry};
+use crate::traces::Span;
 
 const LABELS: &[&str] = &["group", "operation", "resource"];
 static DURATION: Metric =
@@ -111,8 +112,11 @@ impl RoutedStore {
         resource: Option<GroupResource<'_>>,
         call: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
+        let is_read = matches!(operation, "get" | "list" | "listWithCount");
+        let span = Span::rpc(if is_read { "etcdserverpb.KV/Range" } else { "etcdserverpb.KV/Txn" });
         let started = Instant::now();
         let result = call.await;
+        span.into_iter().filter(|_| result.is_err()).for_each(|mut span| span.fail());
         if let Some(GroupResource { group, resource }) = resource {
             let labels = [group, operation, resource];
             self.registry.observe(&DURATION, &labels, started.elapsed().as_secs_f64());

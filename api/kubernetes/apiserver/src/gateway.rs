@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use http::{Extensions, Request, Response};
 use kelson_generic::config_file::{self, ConfigFile, Reload};
 use kelson_generic::flow::FlowControl;
+use kelson_generic::traces::Tracer;
 use kelson_wire::kube::{Body, BoxError, Transport};
 use kelson_wire::space::WritePriority;
 use kelson_wire::store::Store;
@@ -20,12 +21,13 @@ use crate::audit::AuditRecorder;
 use crate::auth::enrollment::Reader;
 use crate::auth::rbac::{self, Rbac};
 use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
-use crate::cluster::{Backend, ClusterState};
+use crate::cluster::{Backend, ClusterState, identity};
 use crate::controlplane::custom_resources::{self, Definitions};
 use crate::controlplane::progress::{StartProgress, Step};
 use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases, token_tracking};
 use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
+use crate::peers::{PeerTracker, Peers};
 use crate::server::body::BodyBudget;
 use crate::server::discovery::DiscoveryCache;
 use crate::server::inflight::InflightLimits;
@@ -34,7 +36,7 @@ use crate::server::offload::Offload;
 use crate::server::openapi::OpenApiCache;
 use crate::server::{ServerState, local, recovery, revocation};
 use crate::upgrade_check::RecentRequests;
-use crate::{Config, Error, User};
+use crate::{Config, Error, GatewayOptions, User};
 
 /// Seats of Priority and Fairness at most, which keeps its sums small.
 const MAX_SEATS: u32 = 1 << 20;
@@ -59,15 +61,27 @@ impl Gateway {
     ///
     /// # Errors
     /// As there.
-    #[inline(never)]
     pub fn start_with(
         store: Arc<dyn Store>,
         config: Config,
         interceptor: Option<Arc<dyn Interceptor>>,
     ) -> BoxFuture<'static, Result<Gateway, Error>> {
+        Gateway::start_with_options(store, config, GatewayOptions { interceptor, ..GatewayOptions::default() })
+    }
+
+    /// [`Gateway::start`] with optional parts.
+    ///
+    /// # Errors
+    /// As there.
+    #[inline(never)]
+    pub fn start_with_options(
+        store: Arc<dyn Store>,
+        config: Config,
+        options: GatewayOptions,
+    ) -> BoxFuture<'static, Result<Gateway, Error>> {
         Box::pin(async move {
             let fast_paths = FastPaths::from_environment().map_err(Error::Configuration)?;
-            config.features.scope(Gateway::open(store, config, interceptor, fast_paths, admission::table)).await
+            config.features.scope(Gateway::open(store, config, options, fast_paths, admission::table)).await
         })
     }
 
@@ -75,7 +89,7 @@ impl Gateway {
     pub(crate) async fn open(
         store: Arc<dyn Store>,
         config: Config,
-        interceptor: Option<Arc<dyn Interceptor>>,
+        options: GatewayOptions,
         fast_paths: FastPaths,
         table: fn(&ClusterState) -> Table,
     ) -> Result<Gateway, Error> {
@@ -86,6 +100,8 @@ impl Gateway {
             what: "the catalog".into(),
             message: "a resource that the gateway itself needs is missing".into(),
         };
+        let peers = Peers::new(&config, &options)?;
+        let GatewayOptions { interceptor, tracing, .. } = options;
         let mut cluster = ClusterState::start(store, config).await?;
         if let Some(interceptor) = &interceptor {
             cluster.store = interceptor.wrap_store(cluster.store.clone());
@@ -98,7 +114,11 @@ impl Gateway {
         let admission = AdmissionState::new(plugins, table(&cluster), &cluster).map_err(Error::Configuration)?;
         admission::initialize_metrics(&cluster.registry);
         let audit = AuditRecorder::open(&cluster)?.map(Arc::new);
+        let tracer = tracing.map(|file| tracer(&cluster, &file)).transpose()?;
         let mut background = maintenance(&cluster, &access);
+        if let Some(tracer) = tracer.clone() {
+            background.push(AbortOnDropHandle::new(recovery::spawn(move || tracer.clone().run())));
+        }
         if !admission.manifests.is_unused() {
             let manifests = admission.manifests.clone();
             let registry = cluster.registry.clone();
@@ -127,11 +147,13 @@ impl Gateway {
             access,
             admission,
             aggregator: Aggregator::default(),
+            peers,
             fast_paths,
             interceptor,
             discovery: DiscoveryCache::default(),
             openapi: OpenApiCache::default(),
             audit,
+            tracer,
             metrics: Metrics::default(),
             recent_requests: RecentRequests::new(config),
             flow: config.priority_and_fairness.then(|| FlowControl::new(seats)),
@@ -150,6 +172,10 @@ impl Gateway {
         gateway.0.progress.finish(Step::Definitions);
         let is_complete = WritePriority::Critical.scope(Box::pin(bootstrap::start(&gateway.0))).await?;
         flow_control::start(&gateway.0).await;
+        // The first request already finds the resources of the other API servers.
+        let mut tracker = PeerTracker::default();
+        Box::pin(tracker.refresh(&gateway.0)).await;
+        gateway.spawn(move |state| std::mem::take(&mut tracker).run(state));
         gateway.spawn_controllers(definitions, is_complete);
         Ok(gateway)
     }
@@ -209,6 +235,11 @@ impl Gateway {
     pub fn handle<'a>(&'a self, user: &'a User, request: Request<Bytes>) -> BoxFuture<'a, Response<Body>> {
         Box::pin(local::answer(&self.0, user, request, false))
     }
+}
+
+fn tracer(cluster: &ClusterState, file: &ConfigFile) -> Result<Arc<Tracer>, Error> {
+    let tracer = Tracer::new(file, &identity::server_id(&cluster.config), cluster.outbound.egress.clone());
+    tracer.map(Arc::new).map_err(|why| Error::Configuration(format!("tracing configuration: {why}")))
 }
 
 /// Starts the tasks that compact the stores, renew keys and follow configuration files.

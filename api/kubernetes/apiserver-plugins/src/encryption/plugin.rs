@@ -9,6 +9,7 @@ use prost::Message;
 
 use super::config::KmsSpec;
 use crate::metrics::{Metric, Registry};
+use crate::traces::Span;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
 static LATENCY: Metric = Metric::histogram(
@@ -35,7 +36,9 @@ impl Plugin {
     pub async fn call<M: Message + Default>(&self, method: &str, request: impl Message) -> Result<M, String> {
         let started = Instant::now();
         let request = grpc::frame(&request);
+        let span = Span::rpc(method);
         let result = grpc::unary(&self.socket, method, request, self.timeout).await;
+        span.into_iter().filter(|_| result.is_err()).for_each(|mut span| span.fail());
         let code = result.as_ref().map_or_else(|error| error.code, |_| "OK");
         self.registry.observe(&LATENCY, &[code, method, &self.name], started.elapsed().as_secs_f64());
         result.map_err(|error| error.to_string())

@@ -1,4 +1,4 @@
-//! Forwards requests to the server of an aggregated API.
+//! Forwards requests to the server of an aggregated API, or to a peer.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use kelson_wire::url::Escaped;
 use super::{AggregatedApi, Aggregator, ApiBackend, resource_metrics};
 use crate::User;
 use crate::cluster::ClusterState;
+use crate::outbound::Server;
 use crate::request::info::RequestInfo;
 use crate::status::{Answer, StatusError, response_with};
 use crate::subresources::connect::{is_upgrade, outgoing, relay};
@@ -59,7 +60,7 @@ fn headers(user: &User, client: &HeaderMap) -> Option<HeaderMap> {
     Some(headers)
 }
 
-/// An authorized request for an aggregated API.
+/// An authorized request that another server answers.
 pub(crate) struct ForwardedRequest<'a> {
     pub user: &'a User,
     pub parts: &'a http::request::Parts,
@@ -77,17 +78,32 @@ pub(crate) async fn forward(
     api: &AggregatedApi,
     request: ForwardedRequest<'_>,
 ) -> Answer {
-    let ForwardedRequest { user, parts, body, info } = request;
     let server = match &api.backend {
         ApiBackend::Server(server) => server,
         ApiBackend::Simulated { why, .. } => {
             return Err(StatusError::unavailable(format!("{} is not served: {why}", api.name)));
         }
-        ApiBackend::ResourceMetrics => return resource_metrics::answer(cluster, &aggregator.metrics, info).await,
+        ApiBackend::ResourceMetrics => {
+            return resource_metrics::answer(cluster, &aggregator.metrics, request.info).await;
+        }
     };
     if !api.is_available {
         return Ok(unavailable("service unavailable"));
     }
+    forward_to(cluster, server, request, None).await
+}
+
+/// Sends a request to `server` in the name of its user, with `marker` as a further header.
+///
+/// # Errors
+/// As [`forward`].
+pub(crate) async fn forward_to(
+    cluster: &ClusterState,
+    server: &Server,
+    request: ForwardedRequest<'_>,
+    marker: Option<(HeaderName, HeaderValue)>,
+) -> Answer {
+    let ForwardedRequest { user, parts, body, .. } = request;
     let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
     // The client's header `Connection` must not remove the headers that name the user.
     let mut client = parts.headers.clone();
@@ -95,9 +111,10 @@ pub(crate) async fn forward(
     if !is_upgrade {
         remove_hop_by_hop(&mut client);
     }
-    let Some(headers) = headers(user, &client) else {
+    let Some(mut headers) = headers(user, &client) else {
         return Ok(unavailable("error trying to reach service: net/http: invalid header field value for the user"));
     };
+    headers.extend(marker);
     if is_upgrade {
         return relay(&cluster.outbound, parts, headers, server, path).await;
     }
@@ -126,7 +143,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::outbound::{Address, Server, Trust};
+    use crate::outbound::{Address, Trust};
     use crate::request::path::DecodedPath;
     use crate::{Config, Gateway};
 

@@ -19,5 +19,6 @@ mod trust;
 pub(crate) use api::{AggregatedApi, ApiBackend};
 pub(crate) use controller::run;
 pub(crate) use discovery::{ServedGroup, ServedVersion, groups};
-pub(crate) use forward::{ForwardedRequest, forward};
+pub(crate) use forward::{ForwardedRequest, forward, forward_to};
+pub(crate) use resources::DiscoveredResource;
 pub(crate) use routing::Aggregator;

@@ -2,7 +2,14 @@
 
 use sha2::{Digest, Sha256};
 
+use crate::Config;
+
 pub const COMPONENT: &str = "kube-apiserver";
+
+/// The name of the server's Lease or, if it has none, a name with its address.
+pub fn server_id(config: &Config) -> String {
+    config.identity_host.as_deref().map_or_else(|| format!("apiserver-{}", config.advertise), lease_name)
+}
 
 /// The name of the Lease of a host: 128 bits of a hash, in base32.
 pub fn lease_name(host: &str) -> String {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use super::CoreResources;
 use super::credentials::Credentials;
 use super::event_leases::EventLeases;
-use super::identity::lease_name;
+use super::identity::server_id;
 use super::stores::Stores;
 use crate::cache::Urgency;
 use crate::outbound::{Outbound, ServiceResolver};
@@ -53,8 +53,7 @@ impl ClusterState {
     /// # Errors
     /// If a configuration file has mistakes, or one of [`CoreResources`] is not served.
     pub async fn start(store: Arc<dyn Store>, config: Config) -> Result<ClusterState, Error> {
-        let identity = config.identity_host.as_deref().map(lease_name);
-        let registry = Arc::new(Registry::new(&identity.unwrap_or_else(|| format!("apiserver-{}", config.advertise))));
+        let registry = Arc::new(Registry::new(&server_id(&config)));
         let egress = config.egress_selector.as_ref().map(|file| EgressSelector::parse(&file.text)).transpose();
         let egress = egress.map_err(|why| Error::Configuration(format!("egress selector configuration: {why}")))?;
         let (stores, store) = Stores::open(store, &config, &registry).await?;

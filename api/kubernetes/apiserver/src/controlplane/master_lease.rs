@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::publish::publish;
 use crate::key_order::sorted;
 use crate::server::ServerState;
-use crate::{Config, Error};
+use crate::{Config, Error, peers};
 
 /// Where the keys are: `<address>:<port>`, or `<address>` from a kube-apiserver, whose port is taken to be one's own.
 const PREFIX: &str = "/registry/masterleases/";
@@ -41,6 +41,7 @@ pub async fn renew(gateway: &ServerState) -> Result<(), Error> {
     let expected = gateway.cluster.store.get(key(config)).await?.object.map_or(0, |object| object.mod_revision);
     // Only a predecessor on the same address can be in the way: the next renewal wins.
     gateway.cluster.store.put(key(config), sorted(&value).to_string().into(), expected, lease).await?;
+    peers::announce(gateway, lease).await?;
     write_endpoints(gateway).await
 }
 
@@ -50,6 +51,7 @@ pub async fn renew(gateway: &ServerState) -> Result<(), Error> {
 /// Those of the store.
 pub async fn leave(gateway: &ServerState) -> Result<(), Error> {
     gateway.has_left.store(true, Ordering::Relaxed);
+    peers::withdraw(gateway).await?;
     if let Some(object) = gateway.cluster.store.get(key(&gateway.cluster.config)).await?.object
         && let Written::Done { .. } = gateway.cluster.store.delete(object.key, object.mod_revision).await?
     {

@@ -11,6 +11,7 @@ use hyper::body::Incoming;
 use hyper_util::client::legacy::Client as HttpClient;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kelson_generic::egress::{EgressSelector, Routing};
+use kelson_generic::traces::{Span, SpanKind};
 use kelson_wire::kube::{Body, full};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -128,7 +129,20 @@ impl Outbound {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, value);
         }
         let pool = self.pool(server).map_err(failed)?;
-        match tokio::time::timeout(timeout, pool.client.request(request)).await {
+        let mut span = Span::child(SpanKind::Client, || format!("HTTP {method}"));
+        if let Some(span) = &mut span {
+            // The path and the query can hold credentials.
+            span.set("http.request.method", method.as_str());
+            span.set("server.address", &server.name());
+            span.propagate(request.headers_mut());
+        }
+        let outcome = tokio::time::timeout(timeout, pool.client.request(request)).await;
+        match (&mut span, &outcome) {
+            (Some(span), Ok(Ok(response))) => span.set_status(response.status()),
+            (Some(span), _) => span.fail(),
+            (None, _) => {}
+        }
+        match outcome {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(error)) => Err(CallError::caused_by(&method, &url, &error)),
             Err(_) => Err(CallError::timeout(&method, &url)),

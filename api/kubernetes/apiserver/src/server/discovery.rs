@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 use super::presentation::KeptGzip;
 use crate::Config;
 use crate::aggregator::{self, AggregatedApi, ServedGroup, ServedVersion};
+use crate::peers::{self, Peer};
 use crate::registry::{Catalog, GroupVersion, ObjectType, Resource, Served};
 use crate::request::negotiation::{self, Offer};
 use crate::request::route::Route;
@@ -30,11 +31,20 @@ pub struct DiscoveryCache(Mutex<Documents>);
 
 #[derive(Default)]
 struct Documents {
-    /// What the documents describe. Both are replaced, and never changed.
+    /// What the documents describe. Each is replaced, and never changed.
     catalog: Weak<Catalog>,
     apis: Arc<Vec<Arc<AggregatedApi>>>,
-    /// By path, and by the version of aggregated discovery.
-    by_path: FxHashMap<(String, Option<&'static str>), Arc<Document>>,
+    peers: Arc<Vec<Peer>>,
+    /// By path, by the version of aggregated discovery, and by whether the resources of peers are included.
+    by_path: FxHashMap<(String, Option<&'static str>, bool), Arc<Document>>,
+}
+
+/// What serves resources at present.
+#[derive(Clone, Copy)]
+pub struct Sources<'a> {
+    pub catalog: &'a Arc<Catalog>,
+    pub apis: &'a Arc<Vec<Arc<AggregatedApi>>>,
+    pub peers: &'a Arc<Vec<Peer>>,
 }
 
 struct Document {
@@ -44,32 +54,39 @@ struct Document {
 }
 
 impl DiscoveryCache {
-    /// Answers a path that is about the API itself.
+    /// Answers a path that is about the API itself. `internal` clients are never proxied to peers.
     ///
     /// # Errors
     /// 404 for a group or version that is not served.
     pub fn answer(
         &self,
         config: &Config,
-        catalog: &Arc<Catalog>,
-        apis: &Arc<Vec<Arc<AggregatedApi>>>,
+        sources: Sources<'_>,
         route: Route,
         headers: &HeaderMap,
+        internal: bool,
     ) -> ApiResult<Response<Body>> {
         let aggregated = aggregated(headers).filter(|_| matches!(route, Route::CoreVersions | Route::Groups));
         if aggregated.is_none() && !matches!(route, Route::Root) {
             negotiation::accept(headers, Offer::PLAIN)?;
         }
-        let key = (path_of(&route).ok_or_else(StatusError::no_such_path)?, aggregated);
+        let can_merge = matches!((&route, aggregated), (Route::Groups, Some("v2"))) && !sources.peers.is_empty();
+        let has_peers = can_merge && !internal && !excludes_peers(headers);
+        let key = (path_of(&route).ok_or_else(StatusError::no_such_path)?, aggregated, has_peers);
 
-        let known = self.documents_of(catalog, apis).by_path.get(&key).cloned();
+        let known = self.documents_of(sources).by_path.get(&key).cloned();
         let document = match known {
             Some(document) => document,
             None => {
-                let text = text_of(config, catalog, apis, route, aggregated)?;
+                let mut text = text_of(config, sources.catalog, sources.apis, route, aggregated)?;
+                if has_peers {
+                    let mut merged = serde_json::from_str(&text).map_err(StatusError::internal)?;
+                    peers::merge(&mut merged, sources.peers);
+                    text = merged.to_string();
+                }
                 let etag = aggregated.and_then(|_| etag_of(&text));
                 let document = Arc::new(Document { text: text.into(), etag, gzip: KeptGzip::default() });
-                self.documents_of(catalog, apis).by_path.insert(key, document.clone());
+                self.documents_of(sources).by_path.insert(key, document.clone());
                 document
             }
         };
@@ -77,10 +94,14 @@ impl DiscoveryCache {
     }
 
     /// Locks the documents, and forgets them if they describe something else.
-    fn documents_of(&self, catalog: &Arc<Catalog>, apis: &Arc<Vec<Arc<AggregatedApi>>>) -> MutexGuard<'_, Documents> {
+    fn documents_of(&self, Sources { catalog, apis, peers }: Sources<'_>) -> MutexGuard<'_, Documents> {
         let mut documents = self.0.lock();
-        if documents.catalog.as_ptr() != Arc::as_ptr(catalog) || !Arc::ptr_eq(&documents.apis, apis) {
-            *documents = Documents { catalog: Arc::downgrade(catalog), apis: apis.clone(), ..Documents::default() };
+        let is_current = documents.catalog.as_ptr() == Arc::as_ptr(catalog)
+            && Arc::ptr_eq(&documents.apis, apis)
+            && Arc::ptr_eq(&documents.peers, peers);
+        if !is_current {
+            let catalog = Arc::downgrade(catalog);
+            *documents = Documents { catalog, apis: apis.clone(), peers: peers.clone(), by_path: FxHashMap::default() };
         }
         documents
     }
@@ -255,6 +276,13 @@ fn aggregated(headers: &HeaderMap) -> Option<&'static str> {
             |version: &&str| *version == "v2" || !features::enabled(Feature::AggregatedDiscoveryRemoveBetaType);
         ["v2", "v2beta1"].into_iter().filter(is_served).find(|version| has(&format!("v={version}")))
     })
+}
+
+/// Whether the client prefers the resources that this server has itself.
+fn excludes_peers(headers: &HeaderMap) -> bool {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok()).unwrap_or_default();
+    let preferred = accept.split(',').find(|range| range.contains("as=APIGroupDiscoveryList")).unwrap_or_default();
+    preferred.split(';').any(|parameter| parameter.trim() == "profile=nopeer")
 }
 
 /// The text of aggregated discovery.

@@ -8,6 +8,7 @@ use futures_util::future::Either;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
 use kelson_generic::flow::FlowClass;
+use kelson_generic::traces;
 use kelson_wire::kube::{AuthorizeAsUpdate, Body, full};
 use kelson_wire::{debug_pages, panics};
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,9 +16,10 @@ use tokio::time::Instant;
 
 use super::body::RequestBody;
 use super::delivery::Delivery;
+use super::discovery::Sources;
 use super::metrics::{Outcome, RequestLabels};
 use super::presentation::{self, Presentation};
-use super::{ServerState, diagnosis, fairness, health, offload, recovery};
+use super::{ServerState, diagnosis, fairness, health, offload, recovery, spans};
 use crate::aggregator::{self, ForwardedRequest};
 use crate::audit::{AUDIT_ID, AuditTrail, identify};
 use crate::auth::OutdatedToken;
@@ -57,6 +59,8 @@ pub async fn answer(
     let own_path = info.own_path();
     let has_secrets = info.has_secrets();
     let audit_id = (!internal).then(|| identify(&mut parts.headers));
+    let tracer = gateway.tracer.as_deref().filter(|_| !internal);
+    let span = tracer.and_then(|tracer| spans::of_request(tracer, sender, &parts, &info));
     let trail = gateway.audit.as_ref().and_then(|audit| AuditTrail::begin(audit, sender, &parts, &info));
     let wishes = Presentation::of(&parts.headers, &info, &gateway.cluster.config.features);
     let deadline = started + gateway.cluster.config.request_timeout;
@@ -83,6 +87,7 @@ pub async fn answer(
     let features = gateway.cluster.config.features;
     let (answered, waited) = {
         let run = pin!(features.scope(exchange.run(info, body)));
+        let run = pin!(traces::within(span.as_ref(), run));
         waits::measure(pin!(panics::catch_future(recovery::COMPONENT, run))).await
     };
     let answered = answered.unwrap_or_else(|_| {
@@ -128,7 +133,10 @@ pub async fn answer(
     } else if is_failure {
         response = Box::pin(presentation::encoded(&exchange.parts.headers, response)).await;
     }
-    let response = wishes.apply(exchange.delivery.attach(user, response, exchange.deadline), is_failure);
+    let mut response = wishes.apply(exchange.delivery.attach(user, response, exchange.deadline), is_failure);
+    if let Some(span) = span {
+        response = spans::finish(span, response);
+    }
     match size_label {
         Some(label) => response.map(|body| gateway.metrics.sizes.measure(label, body)),
         None => response,
@@ -187,6 +195,8 @@ impl Exchange<'_> {
             Bytes::new()
         };
         self.take_seat(user, &info).await?;
+        let is_handled = matches!(info.route, Route::Resource(_) | Route::Bindings(_));
+        let span = if is_handled && !self.internal { spans::of_handler(&self.parts, &info) } else { None };
         let target = match info.route {
             Route::Resource(target) => target,
             Route::Bindings(namespace) if !gateway.cluster.core.pods.is_disabled => Target {
@@ -273,6 +283,7 @@ impl Exchange<'_> {
             }
             Ok(response)
         });
+        let work = pin!(traces::within(span.as_ref(), work));
         let work = if request.target.served.needs_webhook() {
             Either::Left(Box::pin(offload::run_with_webhook(is_long, work)))
         } else if is_long && !internal {
@@ -353,6 +364,12 @@ impl Exchange<'_> {
             let request = ForwardedRequest { user, parts, body, info: &info };
             return aggregator::forward(&gateway.cluster, &gateway.aggregator, &api, request).await;
         }
+        let request = ForwardedRequest { user, parts, body, info: &info };
+        if !self.internal
+            && let Some(answer) = gateway.peers.forward(&gateway.cluster, catalog, request).await
+        {
+            return answer;
+        }
         if let (Some(interceptor), Route::Unknown, None) = (&gateway.interceptor, &info.route, &info.resource)
             && let Some(answered) = interceptor.answer_path(user, parts).await
         {
@@ -376,9 +393,9 @@ impl Exchange<'_> {
                 gateway.offload.run(true, pin!(document)).await
             }
             other => {
-                let apis = gateway.aggregator.apis();
+                let sources = Sources { catalog, apis: &gateway.aggregator.apis(), peers: &gateway.peers.known() };
                 let document =
-                    gateway.discovery.answer(&gateway.cluster.config, catalog, &apis, other, &parts.headers)?;
+                    gateway.discovery.answer(&gateway.cluster.config, sources, other, &parts.headers, self.internal)?;
                 Ok(presentation::encoded(&parts.headers, document).await)
             }
         }

@@ -75,6 +75,11 @@ impl Gateway {
             {
                 tracing::warn!("the audit webhook is slow: the last events are lost");
             }
+            if let Some(tracer) = &self.0.tracer
+                && tokio::time::timeout(self.0.cluster.config.shutdown_grace, tracer.flush()).await.is_err()
+            {
+                tracing::warn!("the collector of traces is slow: the last spans are lost");
+            }
             Ok(())
         })
     }

@@ -22,6 +22,7 @@ mod replacement;
 pub mod reserve;
 mod response_sizes;
 pub mod revocation;
+mod spans;
 mod state;
 
 pub(crate) use state::ServerState;

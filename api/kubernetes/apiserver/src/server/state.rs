@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use kelson_generic::flow::FlowControl;
+use kelson_generic::traces::Tracer;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -22,6 +23,7 @@ use crate::cluster::ClusterState;
 use crate::controlplane::progress::StartProgress;
 use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
+use crate::peers::Peers;
 use crate::upgrade_check::RecentRequests;
 
 /// State shared by all requests of a gateway.
@@ -30,12 +32,14 @@ pub(crate) struct ServerState {
     pub access: AccessControl,
     pub admission: AdmissionState,
     pub aggregator: Aggregator,
+    pub peers: Peers,
     pub fast_paths: FastPaths,
     /// Only test clusters have one.
     pub interceptor: Option<Arc<dyn Interceptor>>,
     pub discovery: DiscoveryCache,
     pub openapi: OpenApiCache,
     pub audit: Option<Arc<AuditRecorder>>,
+    pub tracer: Option<Arc<Tracer>>,
     pub metrics: Metrics,
     /// `None` in the newest version of Kubernetes.
     pub recent_requests: Option<RecentRequests>,

@@ -17,6 +17,7 @@ mod health;
 mod nulls;
 mod observed;
 mod parsing;
+mod peers;
 mod proxy;
 mod start;
 mod static_manifests;

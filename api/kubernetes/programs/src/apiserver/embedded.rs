@@ -2,10 +2,11 @@
 
 use std::net::SocketAddr;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use kelson_kube::FeatureGates;
 use kelson_kube::pki::TlsOptions;
 
+use super::flags::FLAGS;
 use super::{ProgramName, features, serving, settings, validate};
 use crate::flags::embedded;
 
@@ -44,6 +45,9 @@ const OWNED: &[&str] = &[
     "version",
 ];
 
+/// Flags that only an API server in a process of its own has.
+const STANDALONE: &[&str] = &["peer-", "tracing-config-file"];
+
 /// Settings of the API server.
 pub struct ApiSettings {
     /// Certificates, keys and addresses in it are replaced.
@@ -55,12 +59,20 @@ pub struct ApiSettings {
 
 /// Checks that one flag, as `NAME=VALUE`, may be given and has an effect.
 pub fn check_flag(flag: String) -> Result<()> {
-    embedded::parse(ProgramName::Kelson.into(), &[flag], |flag| embedded::is_among(flag, OWNED)).map(drop)
+    check_flags(&[flag])
+}
+
+fn check_flags(flags: &[String]) -> Result<()> {
+    let values = embedded::parse(ProgramName::Kelson.into(), flags, |flag| embedded::is_among(flag, OWNED))?;
+    match FLAGS.iter().find(|flag| embedded::is_among(flag.name, STANDALONE) && values.is_set(flag.name)) {
+        Some(flag) => bail!("{} works only in `kelson apiserver`: remove it", flag.name),
+        None => Ok(()),
+    }
 }
 
 /// The settings of `kelson apiserver` with these flags, each as `NAME=VALUE`.
 pub fn api_settings(flags: &[String], advertise: SocketAddr) -> Result<ApiSettings> {
-    embedded::parse(ProgramName::Kelson.into(), flags, |flag| embedded::is_among(flag, OWNED))?;
+    check_flags(flags)?;
     // The store is in the same process, but the checks require one.
     let flags = [flags, &["etcd-servers=http://127.0.0.1:2379".into()]].concat();
     let values = embedded::parse(ProgramName::Kelson.into(), &flags, |_| false)?;

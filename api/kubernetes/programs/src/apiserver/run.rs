@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use kelson_common::tasks::Tasks;
 use kelson_generic::egress::{ProxyVariables, Routing};
-use kelson_kube::Gateway;
 use kelson_kube::interceptor::Interceptor;
+use kelson_kube::{Gateway, GatewayOptions};
 use kelson_kubectl::kubeconfig;
 use kelson_process::{listen, shutdown};
 use kelson_wire::remote::RemoteStore;
@@ -50,9 +50,11 @@ pub async fn run(values: &FlagValues) -> Result<()> {
     let store = store::main(values)?;
     let config = kelson_kube::Config { flags: values.all(), ..config };
     let faults = if values.is_kelson() { None } else { faults::from_environment() };
-    let interceptor = faults.clone().map(|faults| faults as Arc<dyn Interceptor>).or_else(|| adopted::guard(values));
+    let mut options = settings::options(values, config.advertise)?;
+    options.interceptor =
+        faults.clone().map(|faults| faults as Arc<dyn Interceptor>).or_else(|| adopted::guard(values));
     let gateway = tokio::select! {
-        started = start(values, store, config, interceptor) => started?,
+        started = start(values, store, config, options) => started?,
         () = stop.cancelled() => return Ok(()),
     };
     let mut admin_kubeconfig = None;
@@ -122,15 +124,15 @@ async fn start(
     values: &FlagValues,
     store: Arc<RemoteStore>,
     config: kelson_kube::Config,
-    interceptor: Option<Arc<dyn Interceptor>>,
+    options: GatewayOptions,
 ) -> Result<Gateway> {
     if values.is_kelson() {
-        return Gateway::start_with(store, config, interceptor).await.context("API server");
+        return Gateway::start_with_options(store, config, options).await.context("API server");
     }
     let deadline = tokio::time::Instant::now() + STORE_TIMEOUT;
     let routing = Routing::Proxied(Arc::new(ProxyVariables::from_environment()));
     loop {
-        match routing.clone().scope(Gateway::start_with(store.clone(), config.clone(), interceptor.clone())).await {
+        match routing.clone().scope(Gateway::start_with_options(store.clone(), config.clone(), options.clone())).await {
             Ok(gateway) => {
                 gateway.wait_registered().await;
                 return Ok(gateway);

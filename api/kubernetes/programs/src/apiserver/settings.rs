@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use kelson_common::cidr::{self, IpNet};
-use kelson_kube::{Config, Feature, LeadershipTimers, MetricFilter};
+use kelson_kube::{Config, Feature, GatewayOptions, LeadershipTimers, MetricFilter};
 
-use super::files::config_file;
+use super::files::{config_file, content};
 use super::values::FlagValues;
 use super::{access, adopted, certificates, features, serving, store};
 use crate::certificates::Certificates;
@@ -91,6 +91,25 @@ pub fn config(values: &FlagValues, managed: Option<&Certificates>, advertise: So
         resource_metrics: values.is_kelson(),
         ..Config::default().with_service_ranges(&ranges)
     })
+}
+
+/// The gateway's optional parts. `--peer-ca-file` may name the generated serving certificate, so that one comes first.
+///
+/// # Errors
+/// If a file cannot be read, or the address for peers is malformed.
+pub fn options(values: &FlagValues, advertise: SocketAddr) -> Result<GatewayOptions> {
+    let mut options = GatewayOptions::default();
+    options.tracing = config_file(values, "tracing-config-file", false)?;
+    options.peer_ca = content(values, "peer-ca-file")?;
+    if let Some(ip) = values.optional("peer-advertise-ip") {
+        let ip = ip.parse().with_context(|| format!("--peer-advertise-ip {ip:?}"))?;
+        options.peer_address.get_or_insert(advertise).set_ip(ip);
+    }
+    if let Some(port) = values.optional("peer-advertise-port") {
+        let port = port.parse().with_context(|| format!("--peer-advertise-port {port:?}"))?;
+        options.peer_address.get_or_insert(advertise).set_port(port);
+    }
+    Ok(options)
 }
 
 fn metric_filter(values: &FlagValues) -> Result<MetricFilter, String> {

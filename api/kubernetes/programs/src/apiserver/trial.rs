@@ -41,7 +41,8 @@ pub async fn start(arguments: &[String], audit_log: &Path) -> Result<()> {
     if let Some(audit) = &mut config.audit {
         audit.log_path = audit_log.into();
     }
-    Routing::Isolated.scope(Gateway::start(Arc::new(ModelStore::new()), config)).await?;
+    let options = settings::options(&values, config.advertise)?;
+    Routing::Isolated.scope(Gateway::start_with_options(Arc::new(ModelStore::new()), config, options)).await?;
     Ok(())
 }
 

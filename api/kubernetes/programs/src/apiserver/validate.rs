@@ -1,6 +1,7 @@
 //! What the flags must fulfil together. Where kube-apiserver has the rule, the words are its own.
 
 use anyhow::{Result, bail};
+use kelson_kube::Feature;
 
 use super::features;
 use super::flags::FLAGS;
@@ -13,8 +14,13 @@ use super::values::FlagValues;
 /// All mistakes at once, as upstream reports them.
 pub fn check(values: &FlagValues) -> Result<()> {
     // Upstream reads the gates before everything else.
-    features::gates(values).map_err(anyhow::Error::msg)?;
+    let gates = features::gates(values).map_err(anyhow::Error::msg)?;
     let mut errors = Vec::new();
+    for flag in ["peer-ca-file", "peer-advertise-ip", "peer-advertise-port"] {
+        if values.optional(flag).is_some() && !gates.enabled(Feature::UnknownVersionInteroperabilityProxy) {
+            errors.push(format!("--{flag} requires UnknownVersionInteroperabilityProxy feature to be turned on"));
+        }
+    }
     if values.list("etcd-servers").is_empty() {
         errors.push("--etcd-servers must be specified".to_owned());
     }

@@ -60,6 +60,7 @@ const ASKED: &[Gate] = &[
     Gate::StorageVersionMigrator,
     Gate::StrictIPCIDRValidation,
     Gate::TokenRequestServiceAccountUIDValidation,
+    Gate::UnknownVersionInteroperabilityProxy,
     Gate::WatchList,
 ];
 

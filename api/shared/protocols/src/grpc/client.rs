@@ -1,4 +1,4 @@
-//! A client for servers on a Unix socket: KMS plugins, token signers and Konnectivity.
+//! A client for single calls: to KMS plugins, token signers, Konnectivity and collectors of traces.
 
 use std::convert::Infallible;
 use std::os::linux::net::SocketAddrExt;
@@ -14,6 +14,7 @@ use http_body_util::StreamBody;
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use prost::Message;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
@@ -77,16 +78,25 @@ impl Call {
     }
 
     async fn open(socket: &str, method: &str, requests: BoxStream<'static, Bytes>) -> Result<Call, Status> {
-        let unavailable = |error: hyper::Error| Status::unavailable(error.to_string());
         let stream = connect(socket).await;
         let stream = stream.map_err(|error| Status::unavailable(format!("dial unix {socket}: {error}")))?;
+        Call::over(stream, "localhost", method, requests).await
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        authority: &str,
+        method: &str,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Call, Status> {
+        let unavailable = |error: hyper::Error| Status::unavailable(error.to_string());
         let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
         let (mut sender, connection) = handshake.await.map_err(unavailable)?;
         // The call reports the failures of its connection.
         let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
 
         let frames: BoxStream<'static, Result<Frame<Bytes>, Infallible>> = requests.map(Frame::data).map(Ok).boxed();
-        let request = Request::post(format!("http://localhost{method}"))
+        let request = Request::post(format!("http://{authority}{method}"))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(StreamBody::new(frames))
@@ -102,6 +112,10 @@ impl Call {
     pub async fn next<M: Message + Default>(&mut self) -> Result<Option<M>, RpcError> {
         self.messages.next().await.map_err(RpcError::of)
     }
+
+    async fn response<M: Message + Default>(mut self) -> Result<M, RpcError> {
+        self.next().await?.ok_or_else(|| RpcError::of(Status::internal("the server sent no response")))
+    }
 }
 
 /// A call with one message in each direction. `request` is a result of [`frame`](super::frame).
@@ -114,10 +128,20 @@ pub async fn unary<M: Message + Default>(
     request: Bytes,
     timeout: Duration,
 ) -> Result<M, RpcError> {
-    let call = async {
-        let mut call = Call::start(socket, method, stream::iter([request]).boxed()).await?;
-        call.next().await?.ok_or_else(|| RpcError::of(Status::internal("the server sent no response")))
-    };
+    let call = async { Call::start(socket, method, stream::iter([request]).boxed()).await?.response().await };
     let late = |_| Err(RpcError::of(Status::deadline_exceeded("context deadline exceeded")));
     tokio::time::timeout(timeout, call).await.unwrap_or_else(late)
+}
+
+/// [`unary`] on a new connection to the server `authority`, without a time limit.
+///
+/// # Errors
+/// As [`Call::next`].
+pub async fn unary_over<M: Message + Default>(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    authority: &str,
+    method: &str,
+    request: Bytes,
+) -> Result<M, RpcError> {
+    Call::over(stream, authority, method, stream::iter([request]).boxed()).await.map_err(RpcError::of)?.response().await
 }

@@ -7,7 +7,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use client::{CODES, Call, RpcError, connect, unary};
+pub use client::{CODES, Call, RpcError, connect, unary, unary_over};
 pub use message::frame;
 pub(crate) use message::{ResponseMessages, decode};
 pub use server::{Handler, serve_connection};

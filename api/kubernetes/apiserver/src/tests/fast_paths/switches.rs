@@ -19,7 +19,8 @@ impl Cluster {
     async fn with_paths(config: Config, off: &str, table: fn(&ClusterState) -> Table) -> Cluster {
         let store = ModelStore::new();
         let fast_paths = FastPaths::without(off).unwrap();
-        let gateway = Gateway::open(Arc::new(store.clone()), config, None, fast_paths, table).await.unwrap();
+        let gateway =
+            Gateway::open(Arc::new(store.clone()), config, Default::default(), fast_paths, table).await.unwrap();
         Cluster { store, gateway }.settled().await
     }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream, StreamExt};
-use http::Request;
+use http::{Request, Uri};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use hyper::body::Incoming;
@@ -96,11 +96,13 @@ impl Call {
         let connection = AbortOnDropHandle::new(tokio::spawn(async move { drop(connection.await) }));
 
         let frames: BoxStream<'static, Result<Frame<Bytes>, Infallible>> = requests.map(Frame::data).map(Ok).boxed();
-        let request = Request::post(format!("http://{authority}{method}"))
+        let invalid = |error: http::Error| Status::internal(error.to_string());
+        let uri = Uri::builder().scheme("http").authority(authority).path_and_query(method).build().map_err(invalid)?;
+        let request = Request::post(uri)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(StreamBody::new(frames))
-            .map_err(|error| Status::internal(error.to_string()))?;
+            .map_err(invalid)?;
         let response = sender.send_request(request).await.map_err(unavailable)?;
         Ok(Call { messages: ResponseMessages::new(response, MAX_MESSAGE)?, _connection: connection })
     }

@@ -37,11 +37,10 @@ struct Pipes(Mutex<HashMap<String, Node>>);
 
 impl Dial for Pipes {
     fn dial<'a>(&'a self, url: &'a str) -> Dialing<'a> {
-        let node = self.0.lock().get(url).cloned();
         Box::pin(async move {
-            let node = node.ok_or(io::ErrorKind::ConnectionRefused)?;
             let (near, far) = tokio::io::duplex(1 << 16);
-            node.accept(Box::new(far));
+            // A clone of the node could outlive its stop on this thread, and keep its files locked.
+            self.0.lock().get(url).ok_or(io::ErrorKind::ConnectionRefused)?.accept(Box::new(far));
             Ok(Box::new(near) as Box<dyn Connection>)
         })
     }

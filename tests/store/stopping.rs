@@ -1,4 +1,4 @@
-//! A signal ends a member while a name lookup never returns.
+//! A signal ends a member while a name lookup never returns, or its data is deleted.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::member::{ANYWHERE, command, link};
+use super::member::{ANYWHERE, READY, command, link};
 use crate::cluster::START;
 use crate::poll;
 use crate::program::Program;
@@ -52,4 +52,17 @@ fn a_signal_ends_a_member_that_looks_up_another_one() {
 fn a_signal_ends_a_start_that_looks_up_its_own_name() {
     let flags = ["--initial-cluster=a=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://unanswered:2380"];
     BlockedMember::start(&flags).assert_terminates();
+}
+
+#[test]
+fn a_signal_ends_a_member_whose_data_is_deleted() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let data = folder.path().join("data");
+    let flag = format!("--data-dir={}", data.display());
+    let mut command = command(&link(folder.path()), folder.path(), &[ANYWHERE, &[&flag]].concat());
+    let mut program = Program::start("etcd", &mut command);
+    program.wait_for(READY, START);
+    std::fs::remove_dir_all(data).expect("deleted data");
+    program.signal(libc::SIGTERM);
+    assert_eq!(program.ended(30).signal(), Some(libc::SIGTERM), "{}", program.output());
 }

@@ -226,6 +226,12 @@ async fn once(
             },
         }
     };
+    // Scripts often delete the directory right after the signal. The last flush then fails, and RocksDB would wait a
+    // second for another attempt before it closes.
+    if let (RunEnd::Signal(asked), Err(_), true) = (&ended, &closed, directory::has_no_state(settings)) {
+        log::warn("the data was deleted before the member had stopped", &[]);
+        crate::signals::end(*asked);
+    }
     // The last handles close the files. Tests, which run without syncs, need no backup.
     drop((node, registrar));
     if !matches!(ended, RunEnd::Replaced | RunEnd::Recovering) && !settings.unsafe_no_fsync {

@@ -102,7 +102,8 @@ pub(crate) struct CountedResponse {
 }
 
 impl CountedResponse {
-    /// If the body is not sent before the deadline, it ends with the status DeadlineExceeded.
+    /// If the body is not sent before the deadline, it ends with the status DeadlineExceeded. A message that has begun
+    /// is completed first, because Go's client reports a cut one as an internal error, whatever status follows.
     pub(crate) fn new(body: Body, call: Arc<CallMetrics>, deadline: Option<Instant>) -> Self {
         // A body that has already ended needs no timer.
         let deadline = deadline.filter(|_| !body.is_end_stream()).map(|at| Box::pin(tokio::time::sleep_until(at)));
@@ -128,6 +129,7 @@ impl http_body::Body for CountedResponse {
         let Some(body) = &mut this.body else { return Poll::Ready(None) };
         let polled = Pin::new(body).poll_frame(task);
         if polled.is_pending()
+            && this.counter.is_between_messages()
             && let Some(deadline) = &mut this.deadline
         {
             ready!(deadline.as_mut().poll(task));
@@ -174,6 +176,10 @@ struct MessageCounter {
 }
 
 impl MessageCounter {
+    fn is_between_messages(&self) -> bool {
+        self.have == 0 && self.left == 0
+    }
+
     /// Returns the number of messages that begin in `data`, and the number of message bytes in it.
     fn count(&mut self, mut data: &[u8]) -> (u64, u64) {
         let mut messages = 0;
@@ -203,7 +209,32 @@ impl MessageCounter {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::{FutureExt, StreamExt};
+    use http_body_util::{BodyExt, StreamBody};
+    use tokio_stream::wrappers::UnboundedReceiverStream;
+
     use super::*;
+    use crate::metrics::Metrics;
+
+    #[tokio::test]
+    async fn the_deadline_ends_a_response_only_between_messages() {
+        let (pieces, source) = tokio::sync::mpsc::unbounded_channel();
+        let frames = UnboundedReceiverStream::new(source).map(|piece| Ok::<_, Status>(Frame::data(piece)));
+        let call = Arc::new(Metrics::new(std::time::Duration::MAX, false).call(0));
+        let deadline = Instant::now();
+        let mut response = CountedResponse::new(Body::new(StreamBody::new(frames)), call, Some(deadline));
+        tokio::time::sleep_until(deadline).await;
+
+        for piece in [&[0, 0][..], &[0, 0, 2, 7]] {
+            pieces.send(Bytes::from_static(piece)).unwrap();
+            assert!(response.frame().await.unwrap().unwrap().is_data());
+            assert!(response.frame().now_or_never().is_none(), "the message is cut after {piece:?}");
+        }
+        pieces.send(Bytes::from_static(&[7])).unwrap();
+        assert!(response.frame().await.unwrap().unwrap().is_data());
+        let trailers = response.frame().await.unwrap().unwrap().into_trailers().unwrap();
+        assert_eq!(Status::from_header_map(&trailers).unwrap().code(), tonic::Code::DeadlineExceeded);
+    }
 
     #[test]
     fn messages_are_counted_wherever_pieces_are_cut() {

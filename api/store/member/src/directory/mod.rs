@@ -143,6 +143,11 @@ pub fn renew_marker(settings: &MemberSettings) {
     }
 }
 
+/// Whether the folder of the state, which a running member always has, is absent.
+pub fn has_no_state(settings: &MemberSettings) -> bool {
+    matches!(settings.data_path().join("state").try_exists(), Ok(false))
+}
+
 /// Makes the `member` folder of a stopped member a complete copy of its data.
 pub fn fill_member_folder(settings: &MemberSettings) {
     let path = settings.data_path();

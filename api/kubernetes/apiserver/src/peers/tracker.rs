@@ -88,7 +88,7 @@ impl PeerTracker {
                 Err(error) => tracing::warn!(
                     %address,
                     error,
-                    "the resources of another API server are unknown: check --peer-ca-file and its --requestheader-*"
+                    "another API server does not answer: check --peer-ca-file, its --peer-* and its --requestheader-*"
                 ),
             }
         }

@@ -11,7 +11,7 @@ use kelson_wire::kube::meta::null_default;
 use kelson_wire::kube::{Client, Gvr};
 use kelson_wire::url::format_url;
 use parking_lot::Mutex;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::DeserializeOwned;
 
 use super::resources::{ApiResource, ApiResources};
@@ -57,6 +57,48 @@ struct ResourceEntry {
     verbs: Vec<String>,
 }
 
+#[json_view]
+struct AggregatedGroups {
+    items: Vec<AggregatedGroup>,
+}
+
+#[json_view]
+struct AggregatedGroup {
+    metadata: GroupName,
+    versions: Vec<AggregatedVersion>,
+}
+
+#[json_view]
+struct GroupName {
+    name: String,
+}
+
+#[json_view]
+struct AggregatedVersion {
+    version: String,
+    resources: Vec<AggregatedResource>,
+}
+
+#[json_view]
+struct AggregatedResource {
+    resource: String,
+    #[serde(deserialize_with = "null_default")]
+    response_kind: ResponseKind,
+    scope: String,
+    verbs: Vec<String>,
+    subresources: Vec<Subresource>,
+}
+
+#[json_view]
+struct ResponseKind {
+    kind: String,
+}
+
+#[json_view]
+struct Subresource {
+    subresource: String,
+}
+
 /// Reads all group versions. One that cannot be read is part of the result, with the reason.
 ///
 /// # Errors
@@ -85,7 +127,44 @@ pub(super) async fn read_all(client: &Client) -> Result<ApiResources, String> {
             Err(reason) => drop(failures.insert(group_version, reason)),
         }
     }
+    let aggregated = match tokio::time::timeout(TIMEOUT, client.aggregated_discovery()).await {
+        Ok(answer) => answer.map_err(|error| error.to_string())?,
+        Err(_) => return Err(format!("no answer from /apis within {TIMEOUT:?}")),
+    };
+    add_resources_of_peers(&mut found, &failures, aggregated)?;
     Ok(ApiResources::new(found, failures))
+}
+
+/// Adds what only other API servers of the cluster serve, which the documents of this one lack. Otherwise their objects
+/// would outlive their namespaces and owners during an upgrade.
+fn add_resources_of_peers(
+    found: &mut Vec<ApiResource>,
+    failures: &BTreeMap<String, String>,
+    aggregated: AggregatedGroups,
+) -> Result<(), String> {
+    let own: FxHashSet<_> = found.iter().map(|own| (own.gvr.group, own.gvr.version, own.gvr.resource)).collect();
+    for AggregatedGroup { metadata: GroupName { name: group }, versions } in aggregated.items {
+        for AggregatedVersion { version, resources } in versions {
+            if failures.contains_key(&format!("{group}/{version}")) {
+                continue;
+            }
+            for AggregatedResource { resource, response_kind, scope, verbs, subresources } in resources {
+                // An entry without a kind has only subresources.
+                if response_kind.kind.is_empty() || own.contains(&(&*group, &*version, &*resource)) {
+                    continue;
+                }
+                let has_scale = subresources.iter().any(|below| below.subresource == "scale");
+                let entry = ResourceEntry {
+                    name: resource,
+                    kind: response_kind.kind,
+                    namespaced: scope == "Namespaced",
+                    verbs,
+                };
+                found.push(ApiResource { gvr: intern(&group, &version, &entry)?, verbs: entry.verbs, has_scale });
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A listed group version that is not found is a failure, too: its server may be in a rollout.
@@ -130,4 +209,46 @@ fn intern(group: &str, version: &str, entry: &ResourceEntry) -> Result<&'static 
     let gvr: &'static Gvr = Box::leak(Box::new(Gvr { group, version, resource, kind, namespaced: *namespaced }));
     known.insert(key, gvr);
     Ok(gvr)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use http::{Request, Response, header};
+    use kelson_wire::kube::{Body, BoxError, Transport, full};
+    use serde_json::json;
+
+    use super::*;
+
+    /// Serves Jobs, and has a peer that also serves CronJobs.
+    struct ServerWithPeer;
+
+    #[async_trait::async_trait]
+    impl Transport for ServerWithPeer {
+        async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
+            let is_aggregated = request.headers()[header::ACCEPT].to_str().unwrap().contains("APIGroupDiscoveryList");
+            let entry = |resource: &str, kind: &str| json!({"resource": resource, "responseKind": {"kind": kind}, "scope": "Namespaced", "verbs": ["list"]});
+            let resources = [entry("cronjobs", "CronJob"), entry("jobs", "Job"), entry("only-subresources", "")];
+            let document = match request.uri().path() {
+                "/apis" if is_aggregated => json!({"items": [
+                    {"metadata": {"name": "batch"}, "versions": [{"version": "v1", "resources": resources}]},
+                ]}),
+                "/apis" => json!({"groups": [{"name": "batch", "versions": [{"version": "v1"}]}]}),
+                "/apis/batch/v1" => json!({"resources": [{"name": "jobs", "kind": "Job", "namespaced": true}]}),
+                _ => json!({}),
+            };
+            Ok(Response::new(full(document.to_string())))
+        }
+    }
+
+    #[tokio::test]
+    async fn resources_that_only_a_peer_serves_are_found() {
+        let found = read_all(&Client::new(Arc::new(ServerWithPeer), "test")).await.unwrap();
+        let names: Vec<_> = found.in_all_versions().map(|resource| resource.gvr.resource).collect();
+        assert_eq!(names, ["jobs", "cronjobs"]);
+        let cron_jobs = found.find("batch/v1", "CronJob").unwrap();
+        assert!(cron_jobs.gvr.namespaced && cron_jobs.can(&["list"]));
+    }
 }

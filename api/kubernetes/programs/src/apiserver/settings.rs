@@ -1,6 +1,6 @@
 //! From flags to the settings of the gateway.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -31,12 +31,12 @@ pub fn config(values: &FlagValues, managed: Option<&Certificates>, advertise: So
     let limit = |name: &str| if places(name) == 0 { usize::from(u16::MAX) } else { places(name) };
     let gates = features::gates(values).map_err(anyhow::Error::msg)?;
     let follows_encryption = values.switch("encryption-provider-config-automatic-reload");
-    let has_identity = !values.is_kelson() && gates.enabled(Feature::APIServerIdentity);
+    let identity_host = if values.is_kelson() { peer_name(values, advertise)? } else { host_name() };
     Ok(Config {
         advertise,
         version: adopted::version(values, gates.emulated_minor())?.unwrap_or(Config::default().version),
         features: gates,
-        identity_host: has_identity.then(host_name).flatten(),
+        identity_host: identity_host.filter(|_| gates.enabled(Feature::APIServerIdentity)),
         leadership_timers: LeadershipTimers {
             lease_duration: values.duration("coordinated-leadership-lease-duration"),
             renew_deadline: values.duration("coordinated-leadership-renew-deadline"),
@@ -101,15 +101,31 @@ pub fn options(values: &FlagValues, advertise: SocketAddr) -> Result<GatewayOpti
     let mut options = GatewayOptions::default();
     options.tracing = config_file(values, "tracing-config-file", false)?;
     options.peer_ca = content(values, "peer-ca-file")?;
-    if let Some(ip) = values.optional("peer-advertise-ip") {
-        let ip = ip.parse().with_context(|| format!("--peer-advertise-ip {ip:?}"))?;
-        options.peer_address.get_or_insert(advertise).set_ip(ip);
-    }
-    if let Some(port) = values.optional("peer-advertise-port") {
-        let port = port.parse().with_context(|| format!("--peer-advertise-port {port:?}"))?;
-        options.peer_address.get_or_insert(advertise).set_port(port);
-    }
+    options.peer_address = peer_address(values, advertise)?;
     Ok(options)
+}
+
+/// Where other API servers reach this one, if it has one of the `--peer-*` flags.
+fn peer_address(values: &FlagValues, advertise: SocketAddr) -> Result<Option<SocketAddr>> {
+    let mut address = values.optional("peer-ca-file").map(|_| advertise);
+    if let Some(text) = values.optional("peer-advertise-ip") {
+        let ip = text.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
+        let ip = ip.with_context(|| format!("--peer-advertise-ip {text:?} is not an address that peers can call"))?;
+        address.get_or_insert(advertise).set_ip(ip);
+    }
+    if let Some(text) = values.optional("peer-advertise-port") {
+        let port = text.parse().ok().filter(|port| *port != 0);
+        let port = port.with_context(|| format!("--peer-advertise-port {text:?} is not a port from 1 to 65535"))?;
+        address.get_or_insert(advertise).set_port(port);
+    }
+    Ok(address)
+}
+
+/// Stands for the host in the Lease by which kube-apiserver finds a peer. Servers can share a host name and
+/// `--advertise-address`, but not their address for peers.
+fn peer_name(values: &FlagValues, advertise: SocketAddr) -> Result<Option<String>> {
+    let name = |address: SocketAddr| format!("peer-{}-{}", address.ip(), address.port()).replace(':', "-");
+    Ok(peer_address(values, advertise)?.map(name))
 }
 
 fn metric_filter(values: &FlagValues) -> Result<MetricFilter, String> {
@@ -194,6 +210,16 @@ mod tests {
         let address = "127.0.0.1:6443".parse().unwrap();
         let managed = Certificates::open(folder, address).unwrap();
         (config(&parse_line(ProgramName::Kelson, line), Some(&managed), address), managed)
+    }
+
+    #[test]
+    fn kelson_apiserver_is_known_to_peers_by_an_address_that_they_can_call() {
+        let folder = tempfile::tempdir().unwrap();
+        let name = |line: &str| of_kelson(folder.path(), line).0.map(|config| config.identity_host);
+        assert_eq!(name("").unwrap(), None);
+        assert_eq!(name("--peer-advertise-ip=::1").unwrap().unwrap(), "peer---1-6443");
+        assert_eq!(name("--peer-advertise-port=7443").unwrap().unwrap(), "peer-127.0.0.1-7443");
+        assert!(name("--peer-advertise-ip=0.0.0.0").is_err() && name("--peer-advertise-port=0").is_err());
     }
 
     #[test]

@@ -330,6 +330,12 @@ impl Client {
         decode(&self.fetch(Method::GET, path, "", Bytes::new()).await?)
     }
 
+    /// Gets the aggregated discovery of `/apis`, which has the resources of all API servers of the cluster.
+    pub async fn aggregated_discovery<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
+        decode(&self.fetch_as(Method::GET, "/apis".into(), accept, "", Bytes::new()).await?)
+    }
+
     /// Lists a collection; an empty namespace means all of them.
     pub async fn list<T: DeserializeOwned>(
         &self,

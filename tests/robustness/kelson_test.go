@@ -161,7 +161,8 @@ func (r recording) oldReads() (found []*model.RangeResponse) {
 	for _, client := range r.clients {
 		for _, operation := range client.KeyValue {
 			request, response := operation.Input.(model.EtcdRequest), operation.Output.(model.MaybeEtcdResponse)
-			if request.Type == model.Range && request.Range.Revision != 0 && response.Range != nil {
+			// A read of the current revision is part of the check for linearizability instead.
+			if response.Range != nil && request.Range.Revision != 0 && request.Range.Revision < response.Revision {
 				found = append(found, response.Range)
 			}
 		}

@@ -26,26 +26,46 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // memberLog has all frames that were ever seen in the log folder of one member.
 type memberLog struct {
 	folder string
-	// offsets has the position of the next frame, by file name and header of the first frame. Files are recycled.
-	offsets map[string]int64
-	// lives has the bodies by frame number. A replaced member counts from 1 again, in a map of its own.
-	lives []map[uint64][]byte
+	// files are by the header of their first frame, because they are recycled.
+	files map[string]*logFile
+	// open has the files of the last poll. The member may complete and delete one before the next.
+	open []*os.File
+	// lives has the frames by number. A replaced member counts from 1 again, in a map of its own.
+	lives []map[uint64]frame
+}
+
+type logFile struct {
+	// offset is the position of the next frame.
+	offset       int64
+	dictionaries dictionaries
+}
+
+type frame struct {
+	body []byte
+	file *logFile
+	// end is the number of bytes of data in the file up to the end of the body.
+	end uint64
 }
 
 func newMemberLog(dataDir string) *memberLog {
-	return &memberLog{filepath.Join(dataDir, "log"), map[string]int64{}, []map[uint64][]byte{{}}}
+	return &memberLog{filepath.Join(dataDir, "log"), map[string]*logFile{}, nil, []map[uint64]frame{{}}}
 }
 
 // poll reads the frames that were completed since the last call.
 func (m *memberLog) poll() {
+	for _, file := range m.open {
+		m.pollFile(file)
+		file.Close()
+	}
+	m.open = nil
 	paths, _ := filepath.Glob(filepath.Join(m.folder, "*.log"))
 	if len(paths) == 0 {
-		clear(m.offsets)
+		clear(m.files)
 	}
 	for _, path := range paths {
 		if file, err := os.Open(path); err == nil {
 			m.pollFile(file)
-			file.Close()
+			m.open = append(m.open, file)
 		}
 	}
 }
@@ -55,18 +75,22 @@ func (m *memberLog) pollFile(file *os.File) {
 	if _, err := file.ReadAt(first, 0); err != nil {
 		return
 	}
-	key := file.Name() + string(first)
-	for {
-		number, body, size := readFrame(file, m.offsets[key])
+	key := string(first)
+	if m.files[key] == nil {
+		m.files[key] = &logFile{dictionaries: dictionaries{}}
+	}
+	for polled := m.files[key]; ; {
+		number, body, size := readFrame(file, polled.offset)
 		// A recycled file has older frames behind the new ones.
 		if size == 0 || number < binary.LittleEndian.Uint64(first[16:]) {
 			return
 		}
-		m.offsets[key] += size
-		if known, isKnown := m.lives[len(m.lives)-1][number]; isKnown && !bytes.Equal(known, body) {
-			m.lives = append(m.lives, map[uint64][]byte{})
+		end := uint64(polled.offset)/sectorSize*sectorData + frameHeader + uint64(len(body))
+		polled.offset += size
+		if known, isKnown := m.lives[len(m.lives)-1][number]; isKnown && !bytes.Equal(known.body, body) {
+			m.lives = append(m.lives, map[uint64]frame{})
 		}
-		m.lives[len(m.lives)-1][number] = body
+		m.lives[len(m.lives)-1][number] = frame{body, polled, end}
 	}
 }
 
@@ -110,17 +134,20 @@ type logHistory struct {
 }
 
 // replay adds the entries of one life of a member.
-func (h *logHistory) replay(frames map[uint64][]byte) {
+func (h *logHistory) replay(frames map[uint64]frame) {
 	live := map[uint64]logID{}
 	for _, number := range slices.Sorted(maps.Keys(frames)) {
 		if _, follows := frames[number-1]; !follows {
 			clear(live)
 		}
-		for in := (&input{frames[number]}); len(in.rest) > 0; {
+		frame := frames[number]
+		for in := (&input{frame.body}); len(in.rest) > 0; {
 			switch kind := in.byte(); kind {
 			case 1:
 				in.fixed(8)
-				id, batch := decodeEntry(in.take(in.fixed(4)))
+				length := in.fixed(4)
+				offset := frame.end - uint64(len(in.rest))
+				id, batch := decodeEntry(frame.file.dictionaries.expand(in.take(length), offset))
 				h.batches[id] = batch
 				if before, isLive := live[id.index-1]; isLive {
 					h.previous[id] = before

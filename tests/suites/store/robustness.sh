@@ -10,6 +10,8 @@ kelson=$(realpath "$1") results=$(mkdir -p "$2" && realpath "$2") runs=${3:-28}
 bash "$here/etcd-module.sh" "$results"
 cp "$here"/../../robustness/*.go "$results/module/robustness/"
 echo "building etcd's robustness tests (a minute, once)"
+# Go would search all modules for the one that has zstd, including those that these tests do not need.
+(cd "$results/module" && go mod edit -require github.com/klauspost/compress@v1.18.0)
 (cd "$results/module" && go test -mod=mod -c -trimpath -vet=off -o "$results/robustness.test" ./robustness)
 bash "$here/as-etcd.sh" "$kelson" "$results/bin"
 

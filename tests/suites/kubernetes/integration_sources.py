@@ -269,8 +269,13 @@ def adapt_tests(tests: Path) -> None:
         add_import(file, f"{KUBERNETES}/test/external")
 
     tracing = tests / "apiserver/tracing/tracing_test.go"
-    tracing.write_text(tracing.read_text() + REQUEST_TRACING)
+    # The user agent names the test program, and kube-apiserver's own client sends `traceparent`.
+    text = tracing.read_text().replace('"tracing.test"', 'strings.Split(rest.DefaultKubernetesUserAgent(), "/")[0]')
+    client = "clientSet, err := client.NewForConfig(testServer.ClientConfig)"
+    propagating = "testServer.ClientConfig.Wrap(tracing.WrapperFor(tracing.NewNoopTracerProvider()))"
+    tracing.write_text(text.replace(client, f"{propagating}; {client}") + REQUEST_TRACING)
     add_import(tracing, "regexp")
+    add_import(tracing, "k8s.io/component-base/tracing")
     filtered = "if withoutInternalSteps {\nnewExpectations = requestSpans(newExpectations)\n}"
     insert(tracing, start_of("resetExpectations"), filtered)
 

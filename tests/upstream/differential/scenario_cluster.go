@@ -210,7 +210,7 @@ func (c *cluster) noteRefusal(namespace, sender string, answer response) {
 	if a == nil || answer.code == http.StatusNotFound {
 		return
 	}
-	a.refusals[fmt.Sprint(sender, " ", answer.code)] = strings.ToValidUTF8(answer.text, "")
+	a.refusals[fmt.Sprint(sender, " ", answer.code)] = answer.text
 	status := decode([]byte(answer.text))
 	blocking := c.mirror.snapshot(namespace)["Pod/"+textAt(status, "details", "name")]
 	switch {

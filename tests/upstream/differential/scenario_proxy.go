@@ -82,7 +82,7 @@ type proxy struct {
 	open   atomic.Int64
 	target atomic.Pointer[client]
 	faults faults
-	// Called for each write that the server refuses.
+	// Called for each write that the server refuses. The text is JSON, although Kubernetes' controllers get protobuf.
 	onRefusal func(namespace, sender string, answer response)
 }
 
@@ -124,7 +124,8 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ErrorLog:  log.New(io.Discard, "", 0),
 		ModifyResponse: func(answer *http.Response) error {
 			if r.Method != http.MethodGet && answer.StatusCode >= http.StatusBadRequest && !strings.Contains(r.URL.Path, "/events") {
-				p.onRefusal(namespace, sender, response{code: answer.StatusCode, text: string(peek(&answer.Body))})
+				status := decodeBody(answer.Header.Get("Content-Type"), peek(&answer.Body))
+				p.onRefusal(namespace, sender, response{code: answer.StatusCode, text: encode(status)})
 			}
 			p.faults.alter(namespace, sender, r, answer)
 			return nil

@@ -150,6 +150,16 @@ func load(files []string) (all []judged) {
 	return all
 }
 
+// factsAt leaves out the runs that were given up before a position.
+func factsAt(runs []judged, position int) (found []facts) {
+	for _, one := range runs {
+		if position < len(one.facts) {
+			found = append(found, one.facts[position])
+		}
+	}
+	return found
+}
+
 // unlike returns the differences of a run from all expected ones. A run that was given up has no later positions.
 func unlike(s stage, position int, expected []judged, kelson judged) (shared []difference) {
 	for index, reference := range expected {
@@ -193,7 +203,7 @@ func common(s stage, position int, expected, actual []judged) (found []differenc
 }
 
 // scenarioCircumstances ends a signature, so that a difference can be listed for one case alone.
-func scenarioCircumstances(d difference, steps []string, seed uint64) string {
+func scenarioCircumstances(d difference, steps []string, seed uint64, expected, actual []facts) string {
 	// Odd seeds are handed over to Kubernetes.
 	isUnseen := seed%2 == 1 && strings.Contains(strings.Join(steps, ""), "the hand-over, at once")
 	switch {
@@ -208,8 +218,8 @@ func scenarioCircumstances(d difference, steps []string, seed uint64) string {
 		return " (a late dependent was handed over)"
 	case strings.Contains(d.signature, "changes metadata.ownerReferences of") && namespaceEndPattern.MatchString(strings.Join(steps, "\n")):
 		return " (in a deleted namespace)"
-	case strings.Contains(strings.Join(steps, ""), `"kind":"ResourceQuota"`) && podEndPattern.MatchString(strings.Join(steps, "")) &&
-		(strings.Contains(d.signature, "lacks Warning FailedCreate") || differsInUsage(d)):
+	case podEndPattern.MatchString(strings.Join(steps, "")) &&
+		(lacksEarlyReplacement(d, expected, actual) || differsInUsage(d, expected[0].recounts)):
 		return " (a quota still counts a pod)"
 	case strings.HasSuffix(d.reference, `. not found"`):
 		return " (not found)"
@@ -220,17 +230,48 @@ func scenarioCircumstances(d difference, steps []string, seed uint64) string {
 var (
 	podEndPattern       = regexp.MustCompile(`DELETE \S+/pods/|"phase":"(Succeeded|Failed)"`)
 	namespaceEndPattern = regexp.MustCompile(`(?m)DELETE /api/v1/namespaces/\$ns$`)
-	usagePattern        = regexp.MustCompile(`, used: \S+`)
+	usagePattern        = regexp.MustCompile(`, used: (\S+),`)
 )
 
 func isRefusedEviction(d difference) bool {
 	return strings.HasPrefix(d.signature, "code 429 TooManyRequests for 201") && strings.HasSuffix(d.signature, "/eviction")
 }
 
-// differsInUsage reports whether two refusals by a quota are equal apart from the usage that they name.
-func differsInUsage(d difference) bool {
-	return usagePattern.MatchString(d.reference) &&
-		usagePattern.ReplaceAllString(d.reference, "") == usagePattern.ReplaceAllString(d.kelson, "")
+// lacksEarlyReplacement reports whether each such FailedCreate that Kelson lacks is about a replacement that came
+// before the count of a quota. One difference stands for all objects of a kind, so it looks at all of them.
+func lacksEarlyReplacement(d difference, expected, actual []facts) bool {
+	what, isMissing := strings.CutPrefix(d.signature, "event lacks ")
+	if !isMissing || !strings.HasPrefix(what, "Warning FailedCreate ") {
+		return false
+	}
+	for _, reference := range expected {
+		for event := range reference.realRefusals {
+			lacks := func(kelson facts) bool { return reference.events[event] && !kelson.events[event] }
+			if strings.HasPrefix(event, what+"/") && slices.ContainsFunc(actual, lacks) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// differsInUsage reports whether two refusals by a quota are equal, except that one names the usage before the end of a
+// pod and the other the usage after it.
+func differsInUsage(d difference, recounts [][2]object) bool {
+	expected, actual := usagePattern.FindStringSubmatch(d.reference), usagePattern.FindStringSubmatch(d.kelson)
+	if expected == nil || actual == nil || strings.Replace(d.reference, expected[0], actual[0], 1) != d.kelson {
+		return false
+	}
+	agrees := func(amounts string, used object) bool {
+		return !slices.ContainsFunc(strings.Split(amounts, ","), func(one string) bool {
+			resource, amount, _ := strings.Cut(one, "=")
+			return used[resource] != amount
+		})
+	}
+	return slices.ContainsFunc(recounts, func(used [2]object) bool {
+		return agrees(expected[1], used[0]) && agrees(actual[1], used[1]) ||
+			agrees(expected[1], used[1]) && agrees(actual[1], used[0])
+	})
 }
 
 var foregroundPattern = regexp.MustCompile(`/(part\d+)\?propagationPolicy=Foreground`)
@@ -265,7 +306,9 @@ func (t trial) judge() object {
 			found, hasDiverged = found[index:index+1], true
 		}
 		for _, d := range found {
-			if d.signature += scenarioCircumstances(d, steps, first.Seed); signatures[d.signature] == nil {
+			references, runs := factsAt(expected, position), factsAt(actual, position)
+			d.signature += scenarioCircumstances(d, steps, first.Seed, references, runs)
+			if signatures[d.signature] == nil {
 				signatures[d.signature] = object{"length": len(steps), "steps": steps, "stages": stages, "reference": d.reference, "kelson": d.kelson}
 			}
 			hasDiverged = hasDiverged || strings.HasPrefix(d.signature, "exists ")

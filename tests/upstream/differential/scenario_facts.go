@@ -155,6 +155,10 @@ type facts struct {
 	deleted map[string]int
 	// What a hand-over has done to the settled scenario.
 	handOver []difference
+	// The keys in events of FailedCreate that have had another cause than a quota which still counted an ended pod.
+	realRefusals map[string]bool
+	// The usage of a quota before and after a stage in which a pod has ended, for all stages so far.
+	recounts [][2]object
 }
 
 func (all objects) apply(changed objects) {
@@ -162,8 +166,32 @@ func (all objects) apply(changed objects) {
 	maps.DeleteFunc(all, func(_ string, o object) bool { return o == nil })
 }
 
+// endedPods returns the pods that have finished or disappeared in a stage, as they were before it.
+func endedPods(before, byUID objects) (ended []object) {
+	isActive := func(pod object) bool {
+		return pod != nil && !slices.Contains([]string{"Succeeded", "Failed"}, textAt(pod, "status", "phase"))
+	}
+	for key, o := range before {
+		if kindOf(key) == "Pod" && isActive(o) && !isActive(byUID[uidOf(o)]) {
+			ended = append(ended, o)
+		}
+	}
+	return ended
+}
+
+// isEarlyReplacement reports whether a quota has refused a workload in a stage in which one of its pods has ended, and
+// after which it has all its pods again.
+func isEarlyReplacement(event, workload object, ended []object) bool {
+	isOwned := func(pod object) bool { return textAt(pod, "metadata", "ownerReferences", 0, "uid") == uidOf(workload) }
+	replicas := at(workload, "status", "replicas")
+	return strings.Contains(textAt(event, "message"), "exceeded quota") && slices.ContainsFunc(ended, isOwned) &&
+		replicas != nil && replicas == at(workload, "spec", "replicas")
+}
+
 func factsOf(t transcript) (found []facts) {
 	all, m, masked := objects{}, masker{}, map[string]any{}
+	realRefusals := map[string]bool{}
+	var recounts [][2]object
 	for _, result := range t.Results {
 		f := facts{stageResult: result, objects: map[string][]any{}, events: map[string]bool{}, deleted: map[string]int{}}
 		f.handOver = handOverChanges(all, result.HandOver)
@@ -181,7 +209,12 @@ func factsOf(t transcript) (found []facts) {
 				f.deleted[m[uidOf(o)]]++
 			}
 		}
+		ended := endedPods(before, byUID)
 		for key, o := range all {
+			if kindOf(key) == "ResourceQuota" && ended != nil {
+				usages := [2]object{objectAt(before[key], "status", "used"), objectAt(o, "status", "used")}
+				recounts = append(recounts, usages)
+			}
 			if kindOf(key) != "Event" {
 				if masked[key] == nil || result.Changed[key] != nil || result.HandOver[key] != nil {
 					masked[key] = withSortedEndpoints(m.mask(tidy(kindOf(key), o)))
@@ -191,9 +224,15 @@ func factsOf(t transcript) (found []facts) {
 			}
 			if subject := byUID[textAt(o, "involvedObject", "uid")]; subject != nil && !isLeftToChance(o, subject) {
 				component := cmp.Or(textAt(o, "source", "component"), textAt(o, "reportingComponent"))
-				f.events[fmt.Sprintf("%s %s from %s for %s", o["type"], o["reason"], component, m[uidOf(subject)])] = true
+				event := fmt.Sprintf("%s %s from %s for %s", o["type"], o["reason"], component, m[uidOf(subject)])
+				f.events[event] = true
+				isNew := versionOf(o) != versionOf(before[key])
+				if o["reason"] == "FailedCreate" && isNew && !isEarlyReplacement(o, subject, ended) {
+					realRefusals[event] = true
+				}
 			}
 		}
+		f.realRefusals, f.recounts = maps.Clone(realRefusals), recounts
 		f.Responses, f.Reads = listAt(m.mask(result.Responses)), nil
 		for _, summary := range listAt(m.mask(result.Reads)) {
 			f.Reads = append(f.Reads, tidyRead(summary))

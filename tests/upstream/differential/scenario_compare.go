@@ -94,6 +94,55 @@ func compareRead(r read, reference, kelson any) []difference {
 	return found
 }
 
+const deeperCascade = "cascade goes deeper (a refused dependent does not block its owner)"
+
+// withoutDeeperCascade undoes the result of one race in Kelson's facts, and returns the object that it began with.
+//
+// An owner in a foreground deletion does not wait for a dependent without blockOwnerDeletion. If the deletion of that
+// dependent is refused, the retry is in the foreground only if the owner is still there. Otherwise the objects below
+// the dependent stay for as long as a finalizer holds it. See attemptToDeleteItem in Kubernetes' garbage collector.
+func withoutDeeperCascade(s stage, reference, kelson facts) (facts, string) {
+	wasRefused := func(f facts) bool {
+		return strings.Contains(f.Refusals["generic-garbage-collector 400"], briefRefusal)
+	}
+	if !wasRefused(reference) || !wasRefused(kelson) {
+		return kelson, ""
+	}
+	wasNotAwaited := func(owner any) bool {
+		kind, name := textAt(owner, "kind"), textAt(owner, "name")
+		deletion := collectionPath(kind, "$ns") + "/" + name + "?propagationPolicy=Foreground"
+		return at(owner, "blockOwnerDeletion") != true && kelson.deleted[kind+"/"+name] > 0 &&
+			slices.ContainsFunc(s.requests, func(r request) bool { return r.target == deletion })
+	}
+	for _, key := range names(kelson.objects) {
+		expected, actual := at(reference.objects[key], 0), kelson.objects[key][0]
+		held := listAt(expected, "metadata", "finalizers")
+		awaiting := append(slices.Clone(held), "foregroundDeletion")
+		if !isDeleting(expected) || encode(listAt(actual, "metadata", "finalizers")) != encode(awaiting) ||
+			!slices.ContainsFunc(listAt(actual, "metadata", "ownerReferences"), wasNotAwaited) {
+			continue
+		}
+		kelson.objects, kelson.deleted = maps.Clone(kelson.objects), maps.Clone(kelson.deleted)
+		kelson.objects[key], kelson.Reads = []any{with(actual, held, "metadata", "finalizers")}, reference.Reads
+		for _, below := range reference.dependentsOf(key) {
+			kelson.objects[below], kelson.deleted[below] = reference.objects[below], reference.deleted[below]
+		}
+		return kelson, key
+	}
+	return kelson, ""
+}
+
+// dependentsOf includes indirect dependents. Scenarios have no cycles of owners.
+func (f facts) dependentsOf(owner string) (found []string) {
+	isOwner := func(reference any) bool { return at(reference, "uid") == "$uid("+owner+")" }
+	for key, all := range f.objects {
+		if slices.ContainsFunc(listAt(all, 0, "metadata", "ownerReferences"), isOwner) {
+			found = append(append(found, key), f.dependentsOf(key)...)
+		}
+	}
+	return found
+}
+
 // compareStage leaves out Events and reads after a hand-over: a process that ends loses its Events and its watches.
 func compareStage(s stage, reference, kelson facts, isHandedOver bool) (found []difference) {
 	if reference.IsRestless || kelson.IsRestless {
@@ -103,6 +152,10 @@ func compareStage(s stage, reference, kelson facts, isHandedOver bool) (found []
 		return []difference{{"settles differently", fmt.Sprint("loops: ", reference.IsRestless), fmt.Sprint("loops: ", kelson.IsRestless)}}
 	}
 	found = slices.Clone(kelson.handOver)
+	kelson, raced := withoutDeeperCascade(s, reference, kelson)
+	if raced != "" {
+		found = append(found, difference{deeperCascade, raced + " keeps its dependents", raced + " deletes them"})
+	}
 	for index, r := range s.requests {
 		target, _, _ := strings.Cut(r.target, "?")
 		what := r.method + " " + targetPattern.ReplaceAllString(target, "")
@@ -311,7 +364,7 @@ func (t trial) judge() object {
 			if signatures[d.signature] == nil {
 				signatures[d.signature] = object{"length": len(steps), "steps": steps, "stages": stages, "reference": d.reference, "kelson": d.kelson}
 			}
-			hasDiverged = hasDiverged || strings.HasPrefix(d.signature, "exists ")
+			hasDiverged = hasDiverged || strings.HasPrefix(d.signature, "exists ") || d.signature == deeperCascade
 		}
 		// All that follows would only repeat it.
 		if hasDiverged {

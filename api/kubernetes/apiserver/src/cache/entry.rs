@@ -221,7 +221,7 @@ impl Entry {
     fn own_line(&self) -> Bytes {
         match &self.line {
             Line::Plain(line) => line.clone(),
-            Line::Packed { text, .. } => text.unpack().into(),
+            Line::Packed { text, .. } => text.unpack(0..text.len()).into(),
         }
     }
 
@@ -324,12 +324,7 @@ impl Entry {
         match &self.line {
             Line::Plain(line) => Cow::Borrowed(&line[range(span)]),
             _ if span.0 == span.1 => Cow::Borrowed(&[]),
-            Line::Packed { text, .. } => {
-                let mut text = text.unpack();
-                text.truncate(span.1 as usize);
-                text.drain(..span.0 as usize);
-                Cow::Owned(text)
-            }
+            Line::Packed { text, .. } => Cow::Owned(text.unpack(range(span))),
         }
     }
 }

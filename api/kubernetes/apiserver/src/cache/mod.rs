@@ -10,7 +10,7 @@
 //! A stored value that cannot be decoded is no deletion. The cache keeps the last state that it could decode for the
 //! API server's own use, ends all watches, and reports the key to lists and watches whose range contains it.
 
-mod aligned;
+mod delta;
 mod encoded_events;
 mod entry;
 mod inbox;

@@ -13,6 +13,8 @@ use crate::status::ApiResult;
 pub const MIN_WATCHES: usize = 16;
 /// Most bytes that are kept. A watch that is further behind encodes its events itself.
 const MAX_TEXT: usize = 4 << 20;
+/// Bytes of events from which a frame of a watch takes no further one.
+pub const FRAME: usize = 256 << 10;
 
 #[derive(Default)]
 pub struct EncodedEvents {
@@ -46,10 +48,19 @@ impl EncodedEvents {
         Ok(())
     }
 
-    /// The bytes of at most `limit` events from `cursor` on, and their number; `None` if that event is not here.
+    /// Whether the events from `cursor` on fill a [`FRAME`].
+    pub fn fills_frame(&self, cursor: u64) -> bool {
+        let from = (cursor.saturating_sub(self.first) as usize).min(self.ends.len());
+        self.offset(self.ends.len()) - self.offset(from) >= FRAME
+    }
+
+    /// The bytes of a [`FRAME`] of at most `limit` events from `cursor` on, and their number; `None` if that event is
+    /// not here.
     pub fn frame(&mut self, cursor: u64, limit: usize) -> Option<(Bytes, usize)> {
         let from = usize::try_from(cursor.checked_sub(self.first)?).ok()?;
         let count = Some(self.ends.len().checked_sub(from)?.min(limit)).filter(|count| *count > 0)?;
+        let full = self.offset(from) + FRAME;
+        let count = count.min(self.ends[from..].partition_point(|end| *end < full) + 1);
         let cursors = cursor..cursor + count as u64;
         if self.last.0 != cursors {
             self.last = (cursors, Bytes::copy_from_slice(&self.text[self.offset(from)..self.offset(from + count)]));
@@ -119,7 +130,8 @@ pub(super) mod tests {
                     Ok(())
                 });
                 assert!(failed.is_err() && pushed.is_ok());
-                let from = (cursor - 1).max(encoded.cursors().start);
+                let fits_both = text(cursor - 1).len() < FRAME;
+                let from = (cursor - u64::from(fits_both)).max(encoded.cursors().start);
                 let (frame, count) = encoded.frame(from, 9).unwrap();
                 assert!(frame == (from..=cursor).map(text).collect::<Vec<_>>().concat());
                 assert_eq!((from + count as u64, encoded.cursors().end), (cursor + 1, cursor + 1));

@@ -39,6 +39,7 @@ use parking_lot::{Mutex, RwLock};
 use rustc_hash::FxHashMap;
 use tokio::sync::watch;
 
+pub use encoded_events::FRAME;
 pub use entry::{Entry, EventKind};
 use inbox::Inbox;
 use objects::Objects;

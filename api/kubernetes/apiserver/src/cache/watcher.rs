@@ -187,7 +187,11 @@ impl Watcher {
         let missing: Vec<_> = state.ring.read(known.end, wanted as usize)?.cloned().collect();
         drop(state);
         // The watcher that reaches a failing event gets the error from its own attempt.
-        let _ = missing.iter().try_for_each(|event| encoded.push(event, &mut encode));
+        for event in missing {
+            if encoded.fills_frame(*cursor) || encoded.push(&event, &mut encode).is_err() {
+                break;
+            }
+        }
         encoded.frame(*cursor, limit).inspect(|(_, count)| *cursor += *count as u64)
     }
 

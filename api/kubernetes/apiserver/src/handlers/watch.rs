@@ -18,7 +18,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, Sleep};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::watch_encoder::{EventEncoder, error_event};
-use crate::cache::{Entry, Event, EventKind, Pace, PullResult, Scope, Snapshot, Start, Urgency, Watcher};
+use crate::cache::{Entry, Event, EventKind, FRAME, Pace, PullResult, Scope, Snapshot, Start, Urgency, Watcher};
 use crate::request::negotiation::Encoding;
 use crate::request::query::resource_version;
 use crate::request::selector::Selector;
@@ -28,12 +28,10 @@ use crate::subresources::connect::messages;
 
 /// Changes taken from the ring at a time.
 const BATCH: usize = 512;
-/// Enough batches for a whole ring.
-const PULLS_AFTER_PAUSE: u8 = 32;
+/// Enough changes for a whole ring.
+const CHANGES_AFTER_PAUSE: usize = 32 * BATCH;
 /// Existing objects that are looked at before other tasks get a turn.
 const INITIAL_BATCH: usize = 4_096;
-/// Bytes of events put into one frame.
-const FRAME: usize = 256 << 10;
 /// The users of controller manager and scheduler. All work waits for their watches, so these never wait for a turn.
 const CONTROL_PLANE: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
 /// Longest life of a watch.
@@ -123,7 +121,8 @@ pub async fn watch(request: &ApiRequest<'_>, past: Option<Box<Snapshot>>) -> Ans
         pace,
         urgency: request.cluster.urgency.clone(),
         is_control_plane,
-        owed_pulls: 0,
+        owed_changes: 0,
+        pulled: Default::default(),
         initial: snapshot.entries.into_iter(),
         initial_end: (initial_events == Some(true) && bookmarks.is_some()).then_some(snapshot.revision),
         after: match start {
@@ -169,8 +168,10 @@ struct Open {
     pace: Option<Pace>,
     urgency: Arc<Urgency>,
     is_control_plane: bool,
-    /// Pulls that may still follow a pause before the end of the watch is checked.
-    owed_pulls: u8,
+    /// Changes that may still follow a pause before the end of the watch is checked.
+    owed_changes: usize,
+    /// The rest of a batch that did not fit into one frame.
+    pulled: std::vec::IntoIter<Arc<Event>>,
     initial: std::vec::IntoIter<Arc<Entry>>,
     /// The revision to announce once the initial events are out.
     initial_end: Option<i64>,
@@ -207,18 +208,23 @@ impl Open {
         if let Some(revision) = self.initial_end.take() {
             return Ok(Some(self.encoder.bookmark(revision, true)));
         }
+        match self.encoder.encode(&mut self.pulled)? {
+            chunk if chunk.is_empty() => self.pulled = Default::default(),
+            chunk => return Ok(Some(chunk)),
+        }
         loop {
             // A watch that always has events never reaches the wait below.
             let now = Instant::now();
-            if self.owed_pulls > 0 {
-                self.owed_pulls -= 1;
-            } else if now >= self.deadline.deadline() || self.encoder.served.is_replaced() {
+            if self.owed_changes == 0 && (now >= self.deadline.deadline() || self.encoder.served.is_replaced()) {
                 return Ok(None);
             }
             let (chunk, changes) = match self.pull_shared() {
                 Some(shared) => shared,
                 None => match self.watcher.pull(BATCH) {
-                    PullResult::Events(events) => (self.encode(&events).await?, events.len()),
+                    PullResult::Events(events) => {
+                        let changes = events.len();
+                        (self.encode(events).await?, changes)
+                    }
                     PullResult::Lost => {
                         let message = "too old resource version: the watch fell behind the changes that are kept";
                         return Err(StatusError::expired(message));
@@ -229,6 +235,7 @@ impl Open {
                     },
                 },
             };
+            self.owed_changes = self.owed_changes.saturating_sub(changes);
             if !chunk.is_empty() {
                 self.pace.iter_mut().for_each(|pace| pace.count(changes, now));
                 return Ok(Some(chunk));
@@ -244,19 +251,21 @@ impl Open {
         self.watcher.pull_encoded(self.after, BATCH, |event, to| self.encoder.append_change(event, to))
     }
 
-    async fn encode(&mut self, events: &[Arc<Event>]) -> ApiResult<Bytes> {
-        let events = &events[events.partition_point(|event| event.revision <= self.after)..];
+    /// The first frame of a batch.
+    async fn encode(&mut self, mut events: Vec<Arc<Event>>) -> ApiResult<Bytes> {
+        events.drain(..events.partition_point(|event| event.revision <= self.after));
         if self.encoder.served.needs_webhook() {
-            let entries = self.encoder.to_convert(events)?;
+            let entries = self.encoder.to_convert(&events)?;
             Box::pin(self.encoder.served.prepare(&entries)).await?;
         }
-        self.encoder.encode(events)
+        self.pulled = events.into_iter();
+        self.encoder.encode(&mut self.pulled)
     }
 
     /// Waits until the next changes are due. It breaks with a bookmark for the revision `reached`, or with `None`
     /// at the end of the watch.
     async fn wait(&mut self, reached: i64) -> ControlFlow<Option<Bytes>> {
-        self.owed_pulls = 0;
+        self.owed_changes = 0;
         let takes_turns = !self.is_control_plane && self.watcher.is_one_of_many() && !clock::is_held();
         let changed = async { if takes_turns { self.watcher.turn().await } else { self.watcher.changed().await } };
         let bookmark = async {
@@ -277,7 +286,7 @@ impl Open {
         };
         if takes_turns && (next.is_continue() || self.watcher.is_behind()) {
             // Changes that have waited for a turn are sent also if the watch has to end.
-            self.owed_pulls = PULLS_AFTER_PAUSE;
+            self.owed_changes = CHANGES_AFTER_PAUSE;
             return ControlFlow::Continue(());
         }
         let deadline = self.deadline.deadline();
@@ -297,7 +306,7 @@ impl Open {
             () = &mut self.closing => {}
             () = self.encoder.served.replaced() => {}
         }
-        self.owed_pulls = PULLS_AFTER_PAUSE;
+        self.owed_changes = CHANGES_AFTER_PAUSE;
     }
 
     /// Events for the next existing objects; empty if none of them is wanted.

@@ -1,6 +1,7 @@
 //! The bytes that a watch sends for objects and their changes.
 
 use std::sync::Arc;
+use std::vec;
 
 use bytes::Bytes;
 use kelson_wire::kube::OMIT_MANAGED_FIELDS;
@@ -9,7 +10,7 @@ use serde_json::{Value, json};
 use super::encode::{Rows, append_metadata};
 use super::node_view;
 use super::nulls::Nulls;
-use crate::cache::{Entry, Event, EventKind};
+use crate::cache::{Entry, Event, EventKind, FRAME};
 use crate::protobuf;
 use crate::registry::{ObjectType, Served};
 use crate::request::ApiRequest;
@@ -105,14 +106,17 @@ impl EventEncoder {
         Ok(entries)
     }
 
-    /// What this watcher gets to see of some changes; empty if that is nothing.
-    pub fn encode(&mut self, events: &[Arc<Event>]) -> ApiResult<Bytes> {
+    /// Takes changes until a [`FRAME`] is full, and returns what this watcher gets to see of them; empty if that is
+    /// nothing.
+    pub fn encode(&mut self, events: &mut vec::IntoIter<Arc<Event>>) -> ApiResult<Bytes> {
         let mut chunk = Vec::new();
-        for (position, event) in events.iter().enumerate() {
-            let Some((kind, left)) = self.seen_as(event)? else { continue };
+        while chunk.len() < FRAME
+            && let Some(event) = events.next()
+        {
+            let Some((kind, left)) = self.seen_as(&event)? else { continue };
             let entry = left.as_ref().unwrap_or(&event.entry);
             if chunk.is_empty() {
-                let remaining = events.len() - position;
+                let remaining = events.len() + 1;
                 // One event goes out as the bytes that every watcher shares.
                 if remaining == 1
                     && self.is_verbatim()

@@ -307,6 +307,36 @@ async fn watches_with_the_same_selector_and_encoding_share_the_bytes_that_a_lone
 }
 
 #[tokio::test]
+async fn a_backlog_of_large_objects_comes_in_small_frames() {
+    const SIZE: usize = 100 << 10;
+    let cluster = Cluster::new().await.settled().await;
+    let from = version(&cluster.get(MAPS).await.ok());
+    let names: Vec<_> = (0..20).map(|number| format!("large-{number}")).collect();
+    for name in &names {
+        cluster.post(MAPS, json!({"metadata": {"name": name}, "data": {"a": "a".repeat(SIZE)}})).await.ok();
+    }
+    cluster.get(ALL_MAPS).await.ok();
+    // A lone watch, watches that share their bytes, and a watch with an inbox.
+    for (path, count) in [(ALL_MAPS, 1), (ALL_MAPS, 20), (MAPS, 1)] {
+        let open = async |_| {
+            let request = Request::get(format!("{path}?watch=true&resourceVersion={from}"));
+            cluster.gateway.handle(&admin(), request.body(Bytes::new()).unwrap()).await.into_body()
+        };
+        for body in &mut futures_util::future::join_all((0..count).map(open)).await {
+            let mut seen = Vec::new();
+            while seen.len() < names.len() {
+                let frame = tokio::time::timeout(DEADLINE, body.frame()).await.expect("an event in time");
+                let data = frame.expect("an open watch").unwrap().into_data().unwrap();
+                assert!(data.len() < crate::cache::FRAME + 2 * SIZE, "{count} of {path}: {} bytes", data.len());
+                let events = serde_json::Deserializer::from_slice(&data).into_iter::<Value>();
+                seen.extend(events.map(|event| event.unwrap()["object"]["metadata"]["name"].clone()));
+            }
+            assert_eq!(seen, names);
+        }
+    }
+}
+
+#[tokio::test]
 async fn each_of_many_watches_gets_every_change_in_its_turn() {
     let cluster = Cluster::new().await.settled().await;
     let from = version(&cluster.get(MAPS).await.ok());

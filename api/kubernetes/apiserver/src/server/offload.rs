@@ -20,6 +20,8 @@ use crate::status::Answer;
 
 /// Size in bytes from which a body or a stored object takes about a millisecond to decode, check and encode.
 pub const LARGE_OBJECT: usize = 32 << 10;
+/// The same for a request of a component in this process. Most of them change a few fields without decoding the rest.
+const LARGE_INTERNAL_OBJECT: usize = 256 << 10;
 /// The same for a body in YAML, whose parser is slower.
 const LARGE_YAML: usize = 4 << 10;
 /// The same for the objects of a list together, which are mostly copied.
@@ -29,6 +31,8 @@ const BULK_LIST: usize = 8 << 20;
 /// Least number of long computations at a time. It exceeds the cores of small machines, so that a few very long ones do
 /// not hold up the rest.
 const MIN_THREADS: usize = 16;
+/// Least number of hand-overs that may wait for their threads to wake up.
+const MIN_HAND_OVERS: usize = 4;
 /// Least number of long requests of one user that have begun. Each holds parsed objects or the buffers of a response.
 const MIN_TURNS: usize = 32;
 /// Longest time for which a list keeps its turn while it is sent. The client sets that pace.
@@ -37,6 +41,9 @@ const SENDING: Duration = Duration::from_secs(1);
 /// Permits for threads that compute for long.
 pub struct Offload {
     all: Arc<Semaphore>,
+    /// The runtime starts a thread for each hand-over that finds none asleep, and short polls are faster than threads
+    /// wake up. Without this bound there are hundreds, each with megabytes of the allocator's pages.
+    hand_overs: Arc<Semaphore>,
     /// Only users with a long request have a share.
     by_user: Mutex<HashMap<String, Weak<Share>>>,
     cores: usize,
@@ -54,7 +61,8 @@ struct Share {
 impl Default for Offload {
     fn default() -> Offload {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Offload { all: Arc::new(Semaphore::new(cores.max(MIN_THREADS))), by_user: Mutex::default(), cores }
+        let [all, hand_overs] = [MIN_THREADS, MIN_HAND_OVERS].map(|least| Arc::new(Semaphore::new(cores.max(least))));
+        Offload { all, hand_overs, by_user: Mutex::default(), cores }
     }
 }
 
@@ -95,13 +103,22 @@ impl Offload {
         }
         let mut threads = share.map(|share| PollSemaphore::new(share.threads.clone()));
         let mut permits = PollSemaphore::new(self.all.clone());
-        let mut own = None;
+        let mut hand_overs = PollSemaphore::new(self.hand_overs.clone());
+        let (mut own, mut hand_over) = (None, None);
         poll_fn(|context| {
             if let Some(threads) = threads.as_mut().filter(|_| own.is_none()) {
                 own = ready!(threads.poll_acquire(context));
             }
+            if hand_over.is_none() {
+                hand_over = ready!(hand_overs.poll_acquire(context));
+            }
             let _permits = (ready!(permits.poll_acquire(context)), own.take());
-            tokio::task::block_in_place(|| work.as_mut().poll(context))
+            let hand_over = hand_over.take();
+            tokio::task::block_in_place(|| {
+                // This task is behind the hand-over in the same queue.
+                tokio::task::spawn_blocking(move || drop(hand_over));
+                work.as_mut().poll(context)
+            })
         })
         .await
     }
@@ -161,7 +178,8 @@ pub fn is_long(request: &ApiRequest<'_>) -> bool {
     let cache = request.cache();
     let length = request.body.len();
     let is_yaml = || negotiation::content_type(&request.parts.headers).ends_with("yaml");
-    if length >= LARGE_OBJECT || (length >= LARGE_YAML && is_yaml()) {
+    let large = if request.internal { LARGE_INTERNAL_OBJECT } else { LARGE_OBJECT };
+    if length >= large || (length >= LARGE_YAML && is_yaml()) {
         return true;
     }
     // Objects of these groups have schemas and expressions to compile.
@@ -174,8 +192,8 @@ pub fn is_long(request: &ApiRequest<'_>) -> bool {
             let is_large = |objects: usize| objects.saturating_mul(cache.largest()) >= LARGE_LIST;
             is_large(cache.len()) && is_large(most_objects(request))
         }
-        _ if request.target.name.is_empty() || cache.largest() < LARGE_OBJECT => false,
-        _ => cache.get(&request.target.key()).is_some_and(|entry| entry.size() >= LARGE_OBJECT),
+        _ if request.target.name.is_empty() || cache.largest() < large => false,
+        _ => cache.get(&request.target.key()).is_some_and(|entry| entry.size() >= large),
     }
 }
 
@@ -207,6 +225,23 @@ mod tests {
         drop(share);
         assert!(runs("third"));
         assert_eq!(offload.by_user.lock().len(), 1, "users without a request are forgotten");
+    }
+
+    #[test]
+    fn hand_overs_that_no_thread_has_taken_up_are_bounded() {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        let runtime = builder.worker_threads(1).max_blocking_threads(1).enable_time().build().unwrap();
+        let (resume, paused) = std::sync::mpsc::channel::<()>();
+        runtime.spawn_blocking(move || paused.recv());
+        runtime.block_on(async {
+            let offload = Offload::default();
+            let bound = offload.hand_overs.available_permits();
+            assert!((0..bound).all(|_| at_once(&offload, "a", false).is_some()));
+            assert!(at_once(&offload, "a", false).is_none());
+            drop(resume);
+            let all = offload.hand_overs.acquire_many(bound as u32);
+            assert!(tokio::time::timeout(Duration::from_secs(60), all).await.is_ok());
+        });
     }
 
     #[tokio::test]

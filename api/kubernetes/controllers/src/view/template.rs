@@ -26,7 +26,12 @@ struct TemplateText {
     text: Box<RawValue>,
     canonical: OnceLock<Canonical>,
     labels: OnceLock<StringMap>,
+    /// The first result of [`Template::hash`], with its arguments.
+    name_hash: OnceLock<(HashArguments, Box<str>)>,
 }
+
+/// The number of collisions, and the minor version.
+type HashArguments = (Option<i64>, u32);
 
 impl PartialEq for TemplateText {
     fn eq(&self, other: &TemplateText) -> bool {
@@ -75,7 +80,12 @@ impl From<&Value> for Template {
 
 impl Template {
     fn new(text: Box<RawValue>) -> Template {
-        Template(TEMPLATES.share(TemplateText { text, canonical: OnceLock::new(), labels: OnceLock::new() }))
+        Template(TEMPLATES.share(TemplateText {
+            text,
+            canonical: OnceLock::new(),
+            labels: OnceLock::new(),
+            name_hash: OnceLock::new(),
+        }))
     }
 
     /// Returns the labels of the pods.
@@ -92,6 +102,19 @@ impl Template {
     /// Like [`Template::value`], for the template of a pod.
     pub(crate) fn pod(&self) -> PodTemplateSpec {
         self.value().into()
+    }
+
+    /// Returns the parsed metadata, and the spec as text. The spec is most of a template, and is passed on unchanged.
+    pub(crate) fn parts(&self) -> (Value, Option<&RawValue>) {
+        #[derive(Default, Deserialize)]
+        struct Parts<'a> {
+            #[serde(default)]
+            metadata: Value,
+            #[serde(borrow)]
+            spec: Option<&'a RawValue>,
+        }
+        let Parts { metadata, spec } = serde_json::from_str(self.0.text.get()).unwrap_or_default();
+        (metadata, spec)
     }
 
     /// Whether two templates differ only by fields that one of them does not have. This is the case if one was stored
@@ -114,7 +137,9 @@ impl Template {
 
     /// Returns the hash for a Deployment or DaemonSet. `collisions` is the number of names that were already used.
     pub(crate) fn hash(&self, collisions: Option<i64>, minor: u32) -> String {
-        template_hash::of_structures(self.value(), collisions, minor)
+        let compute = || template_hash::of_structures(self.value(), collisions, minor);
+        let (arguments, hash) = self.0.name_hash.get_or_init(|| ((collisions, minor), compute().into()));
+        if *arguments == (collisions, minor) { hash.to_string() } else { compute() }
     }
 
     /// Returns the hash for a StatefulSet. No count of collisions is the same as 0.

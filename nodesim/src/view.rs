@@ -1,15 +1,17 @@
 //! API objects, reduced to the fields that agents use.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kelson_objects::json_view;
 use kelson_wire::keyed;
 use kelson_wire::kube::meta::{StringMap, null_default};
-use kelson_wire::kube::{Affinity, Keyed, ObjectMeta, Toleration};
+use kelson_wire::kube::{Affinity, DecodedTexts, Keyed, ObjectMeta, Toleration};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
+use crate::plan::variables::EnvPlan;
 use crate::status_digest::StatusDigest;
 
 macro_rules! view {
@@ -112,7 +114,7 @@ view! {
         image: String,
         command: Vec<String>,
         args: Vec<String>,
-        env: Vec<EnvVar>,
+        env: Variables,
         env_from: Vec<EnvFromSource>,
         volume_mounts: Vec<VolumeMount>,
         image_pull_policy: String,
@@ -209,6 +211,44 @@ view! {
         architecture: String,
     }
     AttachedVolume { name: String, }
+}
+
+/// `env` of a container. Siblings share theirs, and with it its plan.
+#[derive(Clone, Debug, Default)]
+pub struct Variables(Arc<SharedVariables>);
+
+#[derive(Debug, Default)]
+struct SharedVariables {
+    list: Vec<EnvVar>,
+    plan: OnceLock<EnvPlan>,
+}
+
+impl Variables {
+    pub fn list(&self) -> &[EnvVar] {
+        &self.0.list
+    }
+
+    /// Returns the plan of the first caller, which must follow from the list alone.
+    pub(crate) fn plan(&self, compile: impl FnOnce() -> EnvPlan) -> EnvPlan {
+        self.0.plan.get_or_init(compile).clone()
+    }
+}
+
+impl PartialEq for Variables {
+    fn eq(&self, other: &Variables) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.list() == other.list()
+    }
+}
+
+impl<'de> Deserialize<'de> for Variables {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Variables, D::Error> {
+        static DECODED: DecodedTexts<SharedVariables> = DecodedTexts::new();
+        let text = Box::<RawValue>::deserialize(deserializer)?;
+        let decode =
+            |text: &str| Some(SharedVariables { list: serde_json::from_str(text).ok()?, plan: OnceLock::new() });
+        let shared = DECODED.get(text.get(), decode);
+        shared.map(Variables).ok_or_else(|| serde::de::Error::custom("env is not a list of variables"))
+    }
 }
 
 impl NodeStatus {

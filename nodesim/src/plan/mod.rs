@@ -15,6 +15,7 @@ pub(crate) mod usage;
 pub(crate) mod variables;
 pub(crate) mod volumes;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
@@ -317,10 +318,13 @@ fn known_field(pod: &view::Pod, path: &str) -> Option<String> {
 
 /// Replaces `$(NAME)` in command and arguments, like the kubelet. Unknown names and those whose value is not known
 /// before the start are not changed.
-fn expanded(pod: &view::Pod, container: &view::Container) -> view::Container {
+fn expanded<'a>(pod: &view::Pod, container: &'a view::Container) -> Cow<'a, view::Container> {
+    if !container.command.iter().chain(&container.args).any(|text| text.contains("$(")) {
+        return Cow::Borrowed(container);
+    }
     let mut expanded = container.clone();
     for text in expanded.command.iter_mut().chain(&mut expanded.args) {
-        for variable in &container.env {
+        for variable in container.env.list() {
             let reference = format!("$({})", variable.name);
             if !text.contains(&reference) {
                 continue;
@@ -336,7 +340,7 @@ fn expanded(pod: &view::Pod, container: &view::Container) -> view::Container {
             }
         }
     }
-    expanded
+    Cow::Owned(expanded)
 }
 
 /// Environment of a hook. It has no information about the pod.
@@ -438,6 +442,22 @@ mod tests {
         assert_eq!(env[0], ("INDEX".into(), EnvValue::Text("3".into())));
         assert_eq!(env[1], ("NAME".into(), EnvValue::Field(DownwardField::Path("metadata.name".into()))));
         assert_eq!(expanded(&pod, &pod.spec.containers[0]).args, ["a", "$(IP)"]);
+    }
+
+    #[test]
+    fn siblings_share_their_variables_unless_these_depend_on_the_pod() {
+        let variables = |variable: &serde_json::Value, label: &str| {
+            let container = json!({"name": "c", "image": "nginx", "env": [variable]});
+            let pod = json!({"metadata": {"labels": {"a": label}}, "spec": {"containers": [container]}});
+            let pod: view::Pod = serde_json::from_value(pod).unwrap();
+            Plan::of(&pod, &Timings::default()).containers[0].env.variables.clone()
+        };
+        let plain = json!({"name": "A", "value": "1"});
+        assert!(Arc::ptr_eq(&variables(&plain, "x"), &variables(&plain, "y")));
+        let of_label = json!({"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['a']"}}});
+        for label in ["x", "y"] {
+            assert_eq!(variables(&of_label, label)[0].1, EnvValue::Text(label.into()));
+        }
     }
 
     #[test]

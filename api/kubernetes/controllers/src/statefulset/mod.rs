@@ -290,7 +290,12 @@ impl StatefulSets {
                     "uid": found.uid, "resourceVersion": found.resource_version, "ownerReferences": owners,
                 }});
                 if let failed @ Err(_) = self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await {
-                    return self.report(set, UPDATE, &pod.metadata.name, failed);
+                    // As in Kubernetes, a pod that is scaled down gets no Event for its claims.
+                    return if condemned.is_some() {
+                        failed
+                    } else {
+                        self.report(set, UPDATE, &pod.metadata.name, failed)
+                    };
                 }
                 is_updated = true;
             }

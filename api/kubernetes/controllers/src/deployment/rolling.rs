@@ -30,7 +30,10 @@ pub(super) fn recreate(planner: &mut Planner, has_live_pods: &dyn Fn(&ReplicaSet
         return;
     }
     let Some(new) = planner.ensure_new() else { return };
-    if !planner.resize(new, planner.deployment.replicas()) && planner.is_complete() {
+    let wanted = planner.deployment.replicas();
+    if planner.members[new].replicas != wanted {
+        planner.resize(new, wanted);
+    } else if planner.is_complete() {
         planner.clean_up();
     }
 }

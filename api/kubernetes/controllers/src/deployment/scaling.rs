@@ -21,7 +21,10 @@ pub(super) fn scale(planner: &mut Planner) {
         _ => None,
     };
     if let Some(sole) = sole {
-        planner.resize(sole, wanted);
+        // An outdated annotation of an active ReplicaSet would keep the Deployment from rolling.
+        if planner.members[sole].replicas != wanted || is_due(planner) {
+            planner.resize(sole, wanted);
+        }
         return;
     }
     if active.is_empty() {

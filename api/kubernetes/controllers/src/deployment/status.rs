@@ -22,10 +22,11 @@ pub(super) fn is_complete(deployment: &Deployment, status: &DeploymentStatus) ->
 }
 
 /// Whether a changed status can wait for the next one. A complete rollout, conditions, and a loss of available pods
-/// cannot.
+/// cannot. Nor can the start of a `Recreate`: no counts are written while its new ReplicaSet is refused.
 pub(super) fn is_intermediate(deployment: &Deployment, status: &DeploymentStatus) -> bool {
     let stored = &deployment.status;
     status != stored
+        && (!deployment.recreates() || status.observed_generation == stored.observed_generation)
         && !is_complete(deployment, status)
         && status.conditions == stored.conditions
         && status.available_replicas >= stored.available_replicas.min(deployment.replicas())

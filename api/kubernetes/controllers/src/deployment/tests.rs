@@ -120,6 +120,31 @@ impl Model {
 }
 
 #[test]
+fn an_empty_replica_set_keeps_its_annotations_while_it_stays_empty() {
+    for (strategy, paused) in [("RollingUpdate", true), ("Recreate", false)] {
+        let mut model = Model::new(deployment(2, "1", "1"));
+        model.deployment.spec.strategy.kind = strategy.into();
+        model.settle();
+        model.sets[0].spec.replicas = Some(0);
+        (model.deployment.spec.replicas, model.deployment.spec.paused) = (Some(0), paused);
+        model.edited();
+        model.settle();
+        assert_eq!(model.sets[0].metadata.annotations[super::planner::DESIRED], "2", "{strategy}");
+    }
+}
+
+#[test]
+fn the_first_status_of_a_recreation_is_not_delayed() {
+    let mut model = Model::new(deployment(2, "1", "1"));
+    model.deployment.spec.strategy.kind = "Recreate".into();
+    model.settle();
+    let mut status = model.deployment.status.clone();
+    model.image("v2");
+    (status.observed_generation, status.updated_replicas) = (2, 0);
+    assert!(!super::status::is_intermediate(&model.deployment, &status));
+}
+
+#[test]
 fn pods_that_are_about_to_be_deleted_do_not_count_as_available() {
     let mut model = Model::new(deployment(20, "25%", "25%"));
     model.settle();

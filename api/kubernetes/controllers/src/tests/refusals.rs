@@ -97,6 +97,25 @@ async fn a_job_goes_on_while_its_pods_cannot_be_counted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_scales_nothing_until_the_deployment_has_its_revision() {
+    let (cluster, rule) = refusing_cluster().await;
+    let rolled_out = async || cluster.until(&Gvr::DEPLOYMENTS, "web", |object| is_rolled_out(object, 1)).await;
+    let revision = |object: &Value| object["metadata"]["annotations"]["deployment.kubernetes.io/revision"].clone();
+    let created = cluster.create(&Gvr::DEPLOYMENTS, deployment(1)).await;
+    rolled_out().await;
+    let first = cluster.list(&Gvr::REPLICA_SETS).await[0]["metadata"]["name"].as_str().unwrap().to_string();
+    cluster.patch(&Gvr::DEPLOYMENTS, "web", json!({"spec": {"template": template("next")}})).await;
+    rolled_out().await;
+
+    *rule.lock() = Some((Method::PATCH, "/deployments/web/status"));
+    cluster.patch(&Gvr::DEPLOYMENTS, "web", json!({"spec": {"template": created["spec"]["template"]}})).await;
+    let set = cluster.until(&Gvr::REPLICA_SETS, &first, |set| revision(set) == "3").await;
+    assert_eq!(set["spec"]["replicas"], 0);
+    *rule.lock() = None;
+    assert_eq!(revision(&rolled_out().await), "3");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rollout_keeps_its_status_current_while_its_old_replica_set_cannot_shrink() {
     let (cluster, rule) = refusing_cluster().await;
     let mut object = deployment(1);

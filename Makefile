@@ -223,10 +223,10 @@ bench: compile peers ## measures what packages contain: make bench ARGS="store -
 
 .PHONY: envtest-assets languages vectors
 vectors: setup ## records again what Kubernetes' own validation returns (needs Go): make vectors ONLY=pods
-	@$(if $(ONLY),,cd tests/upstream && go run ./custom | gzip -9n >../../api/kubernetes/schema/testdata/custom.jsonl.gz)
+	@$(if $(ONLY),,cd tests/upstream && go run ./custom | gzip -9n >../../api/kubernetes/kinds/testdata/custom.jsonl.gz)
 	@cd tests/upstream && go run ./vectors -api "$$(go list -m -f '{{.Dir}}' k8s.io/api)" \
-		-out ../../api/kubernetes/schema/testdata/vectors/1.37 vectors/*/$(or $(ONLY),*).yaml
-	@$(if $(ONLY),KELSON_VECTORS=$(ONLY)) KELSON_VECTORS_WRITE=1 cargo test -p kelson-schema --lib validation_vectors_of_1_37
+		-out ../../api/kubernetes/kinds/testdata/vectors/1.37 vectors/*/$(or $(ONLY),*).yaml
+	@$(if $(ONLY),KELSON_VECTORS=$(ONLY)) KELSON_VECTORS_WRITE=1 cargo test -p kelson-kinds --lib validation_vectors_of_1_37
 
 languages: setup ## records again what Go makes of generated patterns, YAML and CEL (needs Go): make languages SEED=2
 	@cd tests/upstream && go run ./languages -seed $(or $(SEED),1)
@@ -351,7 +351,7 @@ manual: ## builds the manual into the cache, and checks its links
 
 generate: ## writes the schemas and the list of kinds from Kubernetes' modules; needs Go
 	@bash .ci/python-tools "$(CACHE)/lint"
-	@"$(CACHE)/lint/bin/python" -B api/kubernetes/schema/generate
+	@"$(CACHE)/lint/bin/python" -B api/kubernetes/kinds/generate
 	@"$(CACHE)/lint/bin/python" -B api/machines/addons/generate.py
 
 share-target:

@@ -11,12 +11,14 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-common", &[]),
     ("kelson-allocator", &[]),
     ("kelson-skip", &[]),
-    ("kelson-objects", &["kelson-objects-macro"]),
+    ("kelson-tree", &[]),
+    ("kelson-objects", &["kelson-objects-macro", "kelson-tree"]),
     ("kelson-objects-macro", &[]),
     // `kelson-skip` only with the feature `testing`.
-    ("kelson-wire", &["kelson-common", "kelson-skip"]),
-    ("kelson-cel", &["kelson-common", "kelson-wire"]),
-    ("kelson-schema", &["kelson-common", "kelson-wire", "kelson-cel"]),
+    ("kelson-wire", &["kelson-common", "kelson-tree", "kelson-skip"]),
+    ("kelson-cel", &["kelson-common", "kelson-tree", "kelson-wire"]),
+    ("kelson-kinds", &["kelson-common", "kelson-wire", "kelson-cel", "kelson-tree"]),
+    ("kelson-schema", &["kelson-common", "kelson-kinds", "kelson-tree"]),
     ("kelson-tables", &[]),
     ("kelson-kql", &["kelson-common", "kelson-tables"]),
     ("kelson-compose", &["kelson-common"]),
@@ -141,10 +143,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("kelson-raft", &["kelson-engine"]),
     ("kelson-etcd", &["kelson-common", "kelson-raft", "kelson-engine", "kelson-wire", "kelson-bolt"]),
     ("kelson-generic", &["kelson-common", "kelson-wire", "kelson-cel", "kelson-schema"]),
-    ("kelson-kube", &["kelson-common", "kelson-wire", "kelson-schema", "kelson-generic"]),
+    (
+        "kelson-kube",
+        &["kelson-common", "kelson-tree", "kelson-kinds", "kelson-wire", "kelson-schema", "kelson-generic"],
+    ),
     // Only for the deprecated path `kelson_controllers::scheduler`.
-    ("kelson-controllers", &["kelson-common", "kelson-wire", "kelson-scheduler"]),
-    ("kelson-scheduler", &["kelson-common", "kelson-wire", "kelson-cel", "kelson-sched"]),
+    ("kelson-controllers", &["kelson-tree", "kelson-common", "kelson-wire", "kelson-scheduler"]),
+    ("kelson-scheduler", &["kelson-tree", "kelson-common", "kelson-wire", "kelson-cel", "kelson-sched"]),
     // The autoscaler asks the scheduler whether pods fit.
     ("kelson-clusters", &["kelson-common", "kelson-wire", "kelson-tables", "kelson-kubectl", "kelson-scheduler"]),
     ("kelson-managed", &["kelson-common", "kelson-wire", "kelson-kql", "kelson-compose", "kelson-clusters"]),
@@ -209,7 +214,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("kelson-portal", &["kelson-common", "kelson-wire"]),
-    ("kelson-nodesim", &["kelson-common", "kelson-wire"]),
+    ("kelson-nodesim", &["kelson-tree", "kelson-common", "kelson-wire"]),
     (
         "kelson-server",
         &[

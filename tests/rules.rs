@@ -14,7 +14,7 @@ const BINDINGS: &str = "engine/rocksdb-sys/src/bindings.rs";
 const MAX_FILES: usize = 35;
 
 /// The folder with one file for each built-in kind. A flat list is the easiest to search.
-const KINDS: &str = "api/kubernetes/schema/src/kinds";
+const KINDS: &str = "api/kubernetes/kinds/src/kinds";
 
 /// Allowed files and folders at the top level.
 const TOP: &[&str] = &[
@@ -79,7 +79,7 @@ const MAY_SLEEP: &str = "/poll.rs";
 const MAX_LOOKUPS: usize = 2;
 
 /// Crates that handle objects of any kind through their schemas, and so need lookups.
-const GENERIC: &[&str] = &["api/kubernetes/apiserver/", "api/kubernetes/schema/"];
+const GENERIC: &[&str] = &["api/kubernetes/apiserver/", "api/kubernetes/kinds/"];
 
 /// Parts of the paths that may search the text of an error.
 const READS_MESSAGES: &[&str] = &[
@@ -126,7 +126,7 @@ const CLOCK_RULES: [ClockRule; 3] = [
             "api/kubernetes/apiserver/",
             "api/kubernetes/controllers/",
             "api/kubernetes/scheduler/",
-            "api/kubernetes/schema/",
+            "api/kubernetes/kinds/",
             "api/shared/protocols/src/kube/",
             "nodesim/",
         ],

@@ -1,6 +1,6 @@
 //! API objects, reduced to the fields that agents use.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kelson_objects::json_view;
 use kelson_wire::keyed;
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
+use crate::plan::variables::EnvPlan;
 use crate::status_digest::StatusDigest;
 
 macro_rules! view {
@@ -112,7 +113,7 @@ view! {
         image: String,
         command: Vec<String>,
         args: Vec<String>,
-        env: Vec<EnvVar>,
+        env: Arc<Variables>,
         env_from: Vec<EnvFromSource>,
         volume_mounts: Vec<VolumeMount>,
         image_pull_policy: String,
@@ -209,6 +210,22 @@ view! {
         architecture: String,
     }
     AttachedVolume { name: String, }
+}
+
+/// `env` of a container. Pods that arrive as trees share equal ones, and with them their plan.
+#[derive(Debug, Default, Deserialize)]
+#[serde(transparent)]
+pub struct Variables {
+    pub list: Vec<EnvVar>,
+    /// Set by the first container whose plan follows from the list alone.
+    #[serde(skip)]
+    pub plan: OnceLock<EnvPlan>,
+}
+
+impl PartialEq for Variables {
+    fn eq(&self, other: &Variables) -> bool {
+        self.list == other.list
+    }
 }
 
 impl NodeStatus {

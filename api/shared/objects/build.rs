@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use heck::ToSnakeCase;
 
 /// `schema/mod.rs` beside this folder describes the format of its files.
-const SCHEMAS: &str = "../../kubernetes/schema/src/schema/data";
+const SCHEMAS: &str = "../../kubernetes/kinds/src/schema/data";
 
 /// Plurals of abbreviations, which would otherwise be split before their last capital: `pod_i_ps`.
 const PLURALS: [(&str, &str); 4] = [("IPs", "Ips"), ("CIDRs", "Cidrs"), ("WWNs", "Wwns"), ("IDs", "Ids")];
@@ -24,6 +24,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 
     let folder = PathBuf::from(std::env::var("OUT_DIR")?);
+    let on_trees = code.replace("crate::", "crate::tree::").replace("tree::json_object", "json_object(tree)");
+    std::fs::write(folder.join("kubernetes_tree.rs"), on_trees.replace("serde_json::", "kelson_tree::"))?;
     Ok(std::fs::write(folder.join("kubernetes.rs"), code)?)
 }
 

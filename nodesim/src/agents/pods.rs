@@ -22,8 +22,8 @@ use crate::view;
 impl Agents {
     /// Applies an event of the watch.
     pub fn pod_received(&mut self, now: Millis, update: &PodUpdate) {
-        let (text, node, digest, status_digest) = match update.take() {
-            Some(PodContent::Text { text, node, digest, status_digest }) => (text, node, digest, status_digest),
+        let (object, node, digest, status_digest) = match update.take() {
+            Some(PodContent::Known { object, node, digest, status_digest }) => (object, node, digest, status_digest),
             Some(PodContent::Decoded(pod)) => return self.pod_updated(now, pod),
             None => return,
         };
@@ -42,7 +42,7 @@ impl Agents {
             pod.generation = generation;
             return self.sync_observed(slot, now, meta, status_digest);
         }
-        match serde_json::from_str::<Box<view::Pod>>(&text) {
+        match object.decode() {
             Ok(mut pod) => {
                 pod.digest = Some(digest);
                 pod.status_digest = status_digest;

@@ -1,17 +1,17 @@
 //! Creates the API calls of the agents. The content of a call is created when it is sent.
 
+use std::hash::BuildHasher;
 use std::sync::Arc;
 
+use rustc_hash::FxBuildHasher;
 use serde_json::value::to_raw_value;
 
 use super::{Agents, Call, Request};
 use crate::Millis;
 use crate::agents::queue::{Job, Slot};
-use crate::digest::mix;
 use crate::node::lease::LeaseObject;
 use crate::node::{Mode, object_of};
 use crate::pod::status;
-use crate::status_digest::StatusDigest;
 
 impl Agents {
     /// Returns the next call. Its content is computed now, so it contains the latest state.
@@ -90,11 +90,12 @@ impl Agents {
         let node = self.nodes.get(pod.node).filter(|node| node.mode == Mode::Up)?;
         if pod.dirty.is_some() && (!pod.is_deletable() || pod.needs_final_status) {
             pod.dirty = None;
-            let patch = status::patch(pod, &node.options, &self.settings.address, &self.runtime.timings).ok()?;
-            let digest = mix(1, patch.get());
+            let (patch, expected) =
+                status::patch(pod, &node.options, &self.settings.address, &self.runtime.timings).ok()?;
+            let digest = FxBuildHasher.hash_one(patch.get());
             if digest != pod.published {
                 pod.published = digest;
-                pod.repair.expect(StatusDigest::of_pod(patch.get()).hash);
+                pod.repair.expect(expected.hash);
                 pod.in_flight = true;
                 self.counts.status_writes += 1;
                 return Some(Request::PodStatus { key: pod.key.clone(), patch });

@@ -104,8 +104,10 @@ impl SimulatorState {
             Request::NodeStatus { name, patch } => {
                 client.patch(&Gvr::NODES, "", name, "status", PatchKind::Strategic, patch).await
             }
-            Request::CreateLease(lease) => client.create(&Gvr::LEASES, lease::NAMESPACE, lease).await,
-            Request::RenewLease { name, lease } => client.update(&Gvr::LEASES, lease::NAMESPACE, name, "", lease).await,
+            Request::CreateLease(lease) => client.create_brief(&Gvr::LEASES, lease::NAMESPACE, lease).await,
+            Request::RenewLease { name, lease } => {
+                client.update_brief(&Gvr::LEASES, lease::NAMESPACE, name, lease).await
+            }
             Request::ReadLease { name } => client.get(&Gvr::LEASES, lease::NAMESPACE, name).await,
             // Boxed, because the future of each call is as large as that of the largest one.
             Request::KwokLease(lease) => Box::pin(kwok::hold_lease(client, lease)).await,

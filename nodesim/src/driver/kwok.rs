@@ -19,12 +19,12 @@ pub(super) async fn hold_lease(client: &Client, lease: &KwokLease) -> Result<Wri
             Ok(found) => version = found.metadata.resource_version,
             Err(error) if error.is_not_found() && lease.is_initialized => return Ok(Written::default()),
             Err(error) if error.is_not_found() => {
-                return client.create(&Gvr::LEASES, NAMESPACE, &lease.object("")).await;
+                return client.create_brief(&Gvr::LEASES, NAMESPACE, &lease.object("")).await;
             }
             Err(error) => return Err(error),
         }
     }
-    client.update(&Gvr::LEASES, NAMESPACE, &lease.node, "", &lease.object(&version)).await
+    client.update_brief(&Gvr::LEASES, NAMESPACE, &lease.node, &lease.object(&version)).await
 }
 
 /// Gives a new agent the pods that the watch had reported before it existed.

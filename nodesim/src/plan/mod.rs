@@ -15,6 +15,7 @@ pub(crate) mod usage;
 pub(crate) mod variables;
 pub(crate) mod volumes;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use rustc_hash::FxHashSet;
@@ -317,10 +318,13 @@ fn known_field(pod: &view::Pod, path: &str) -> Option<String> {
 
 /// Replaces `$(NAME)` in command and arguments, like the kubelet. Unknown names and those whose value is not known
 /// before the start are not changed.
-fn expanded(pod: &view::Pod, container: &view::Container) -> view::Container {
+fn expanded<'a>(pod: &view::Pod, container: &'a view::Container) -> Cow<'a, view::Container> {
+    if !container.command.iter().chain(&container.args).any(|text| text.contains("$(")) {
+        return Cow::Borrowed(container);
+    }
     let mut expanded = container.clone();
     for text in expanded.command.iter_mut().chain(&mut expanded.args) {
-        for variable in &container.env {
+        for variable in &container.env.list {
             let reference = format!("$({})", variable.name);
             if !text.contains(&reference) {
                 continue;
@@ -336,7 +340,7 @@ fn expanded(pod: &view::Pod, container: &view::Container) -> view::Container {
             }
         }
     }
-    expanded
+    Cow::Owned(expanded)
 }
 
 /// Environment of a hook. It has no information about the pod.

@@ -85,7 +85,7 @@ pub(crate) struct EnvFrom {
 /// Compiled environment of a container.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct EnvPlan {
-    pub variables: Box<[(Box<str>, EnvValue)]>,
+    pub variables: Arc<[(Box<str>, EnvValue)]>,
     pub from: Box<[EnvFrom]>,
     /// ConfigMaps and Secrets that the container needs at its start.
     objects: Box<[(SourceKind, Box<str>)]>,
@@ -97,6 +97,15 @@ pub(crate) type EnvObjects = Arc<[Option<Arc<Source>>]>;
 impl EnvPlan {
     /// Compiles the environment of a container.
     pub fn of(container: &view::Container, meta: &ObjectMeta) -> EnvPlan {
+        let mut fields = container.env.list.iter().filter_map(|variable| variable.value_from.field_ref.as_ref());
+        let is_metadata = |path: &str| path.starts_with("metadata.labels") || path.starts_with("metadata.annotations");
+        if !container.env_from.is_empty() || fields.any(|field| is_metadata(&field.field_path)) {
+            return EnvPlan::compile(container, meta);
+        }
+        container.env.plan.get_or_init(|| EnvPlan::compile(container, meta)).clone()
+    }
+
+    fn compile(container: &view::Container, meta: &ObjectMeta) -> EnvPlan {
         let mut objects: Vec<(SourceKind, Box<str>)> = Vec::new();
         let mut index_of = |kind: SourceKind, name: &str| {
             let known = objects.iter().position(|(other, known)| *other == kind && **known == *name);
@@ -135,7 +144,7 @@ impl EnvPlan {
             };
             (variable.name.as_str().into(), value)
         };
-        let variables = container.env.iter().map(variable).collect();
+        let variables = container.env.list.iter().map(variable).collect();
         EnvPlan { variables, from: from.into(), objects: objects.into() }
     }
 
@@ -161,7 +170,7 @@ impl EnvPlan {
                 _ => return Err(sources.wait_for_missing(*kind, &key, pod)),
             }
         }
-        for (_, value) in &self.variables {
+        for (_, value) in self.variables.iter() {
             let EnvValue::Key { object, key, optional: false } = value else { continue };
             let data = loaded[*object].as_ref().and_then(|source| source.data());
             if data.is_none_or(|data| !data.contains_key(key)) {

@@ -172,7 +172,7 @@ impl ProgramEnvironment {
             }
         }
         let mut budget = BUDGET;
-        for (name, value) in &env.variables {
+        for (name, value) in env.variables.iter() {
             let value = self.value(value, &variables, &mut budget);
             variables.extend(value.map(|value| (name.to_string(), value)));
         }

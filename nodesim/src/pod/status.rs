@@ -12,7 +12,7 @@ use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Container, Stage, Termination};
 use crate::pod::resize::Resize;
 use crate::pod::{GUESSED, Phase, Pod, backoff_duration};
-use crate::status_digest::{CONDITIONS, SCHEDULED};
+use crate::status_digest::{self, CONDITIONS, SCHEDULED, StatusDigest};
 use crate::vm::class::VmOptions;
 
 #[derive(Serialize)]
@@ -93,6 +93,15 @@ impl Condition {
             message: None,
         }
     }
+
+    fn digested(&self) -> status_digest::Condition<'_> {
+        status_digest::Condition {
+            r#type: self.r#type.into(),
+            status: self.status.into(),
+            reason: self.reason.unwrap_or_default().into(),
+            message: self.message.as_deref().unwrap_or_default().into(),
+        }
+    }
 }
 
 #[derive(Serialize)]
@@ -143,13 +152,13 @@ fn is_zero(value: &i64) -> bool {
     *value == 0
 }
 
-/// Returns the patch that updates the status of a pod.
+/// Returns the patch that updates the status of a pod, and the digest of its result.
 pub(crate) fn patch(
     pod: &Pod,
     vm: &VmOptions,
     host: &str,
     timings: &crate::Timings,
-) -> Result<Box<RawValue>, serde_json::Error> {
+) -> Result<(Box<RawValue>, StatusDigest), serde_json::Error> {
     let name = pod.object_key().name;
     let pod_ip = pod.ip.filter(|_| pod.has_volumes()).map(|ip| ip.to_string());
     let statuses = |range: std::ops::Range<usize>| {
@@ -187,7 +196,62 @@ pub(crate) fn patch(
         container_statuses: statuses(init_count..main_end),
         ephemeral_container_statuses: statuses(pod.plan.main_end..pod.containers.len()),
     };
-    serde_json::value::to_raw_value(&Patch { metadata: Meta { uid: &pod.uid }, status })
+    let digest = status.digested().digest();
+    let patch = serde_json::value::to_raw_value(&Patch { metadata: Meta { uid: &pod.uid }, status })?;
+    debug_assert_eq!(digest, StatusDigest::of_pod(patch.get()), "{patch}");
+    Ok((patch, digest))
+}
+
+impl Status<'_> {
+    /// What a digest reads from the text of this status.
+    fn digested(&self) -> status_digest::Status<'_> {
+        status_digest::Status {
+            phase: self.phase.into(),
+            start_time: self.start_time.as_str().into(),
+            host_ip: self.host_ip.into(),
+            pod_ip: self.pod_ip.as_deref().unwrap_or_default().into(),
+            conditions: self.conditions.iter().map(Condition::digested).collect(),
+            init_container_statuses: self.init_container_statuses.iter().map(ContainerStatus::digested).collect(),
+            container_statuses: self.container_statuses.iter().map(ContainerStatus::digested).collect(),
+            ephemeral_container_statuses: self
+                .ephemeral_container_statuses
+                .iter()
+                .map(ContainerStatus::digested)
+                .collect(),
+        }
+    }
+}
+
+impl ContainerStatus<'_> {
+    fn digested(&self) -> status_digest::Container<'_> {
+        status_digest::Container {
+            name: self.name.into(),
+            image: self.image.as_str().into(),
+            container_id: self.container_id.as_str().into(),
+            ready: self.ready.into(),
+            started: self.started.into(),
+            restart_count: i64::from(self.restart_count).into(),
+            state: self.state.digested(),
+            last_state: self.last_state.digested(),
+        }
+    }
+}
+
+impl State {
+    fn digested(&self) -> status_digest::State<'_> {
+        let mut state = status_digest::State::default();
+        match self {
+            State::Waiting { reason, .. } => state.waiting.reason = (*reason).into(),
+            State::Running { started_at } => state.running.started_at = started_at.as_str().into(),
+            State::Terminated { exit_code, reason, started_at, .. } => {
+                state.terminated.reason = (*reason).into();
+                state.terminated.exit_code = i64::from(*exit_code).into();
+                state.terminated.started_at = started_at.as_str().into();
+            }
+            State::Absent {} => {}
+        }
+        state
+    }
 }
 
 impl Pod {

@@ -73,8 +73,13 @@ impl Simulation {
     }
 
     fn update_pod(&mut self, key: &str) {
-        let update = PodUpdate::decode(&self.pods[key].to_string()).unwrap();
-        self.agents.pod_received(self.now, &update);
+        let text = self.pods[key].to_string();
+        // A server can send each version in either form.
+        let update = match self.revision % 2 {
+            0 => PodUpdate::decode(&text),
+            _ => PodUpdate::decode_tree(&kelson_tree::parse(text.as_bytes()).unwrap()),
+        };
+        self.agents.pod_received(self.now, &update.unwrap());
     }
 
     /// Runs until nothing is due before `until`.

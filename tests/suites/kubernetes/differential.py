@@ -62,7 +62,6 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--first", type=int, default=0, help="first seed")
     parser.add_argument("--jobs", type=int, default=1, help="servers that run sequences at the same time")
     parser.add_argument("--store", type=Path, help="faster store for Kelson's API server: an optimised Kelson, or etcd")
-    parser.add_argument("--fast-paths-off", metavar="NAMES", help="fast paths that Kelson does without: all, or a list")
     parser.add_argument("--again", action="store_true", help="only the seeds with an unlisted difference last time")
     parser.add_argument("--record-only", action="store_true", help="only record the results of the real server")
     parser.add_argument("--sample", action="store_true", help="run the committed sequences; needs no real server")
@@ -250,8 +249,6 @@ def main() -> bool:
             restart_isolated()
     # The Go programs trade memory for CPU time.
     os.environ.setdefault("GOGC", "400")
-    if options.fast_paths_off:
-        os.environ["KELSON_FAST_PATHS_OFF"] = options.fast_paths_off
     if options.scenarios or options.hand_overs:
         return differential_scenarios.run(options)
     # With one request at a time, further threads would only spin.

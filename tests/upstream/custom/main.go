@@ -1,6 +1,6 @@
 // Records what the code of apiextensions-apiserver does with generated definitions, objects, formats and columns.
 //
-// Writes one JSON record a line to standard output. `api/kubernetes/schema/src/custom/tests.rs` compares Kelson with them.
+// Writes one JSON record a line to standard output. `api/kubernetes/kinds/src/custom/tests.rs` compares Kelson with them.
 package main
 
 import (

@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use bytes::Bytes;
-use kelson_schema::features::FeatureGates;
-use kelson_schema::versions::RELEASES;
+use kelson_kinds::features::FeatureGates;
+use kelson_kinds::versions::RELEASES;
 use kelson_wire::space::WritePriority;
 use kelson_wire::store::{Store, StoreError, Written};
 

@@ -12,7 +12,7 @@ use kelson_generic::config_file::ConfigFile;
 use kelson_generic::election::LeadershipTimers;
 use kelson_generic::metric_filter::MetricFilter;
 use kelson_generic::storage::StoreOverride;
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
 use tokio_util::sync::CancellationToken;
 
 use crate::KubeletClient;

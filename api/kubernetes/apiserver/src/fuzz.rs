@@ -7,13 +7,11 @@ mod objects;
 mod requests;
 
 use kelson_common::json_value::remove_nulls;
-use serde_json::Value;
+use kelson_kinds::schema;
 
 use crate::cel::types::Type;
 use crate::cel::{self, Budget, Checked, Dialect, Expression, Sizes};
-use crate::fast_path::status_body::StatusBody;
 use crate::protobuf::{self, encode};
-use crate::{field_manager, schema, validate};
 
 pub use custom::custom_resource;
 
@@ -38,13 +36,13 @@ pub fn object(data: &[u8]) {
     let Some((&kind, message)) = data.split_first() else { return };
     for ty in [schema::kind("", "v1", "Event"), schema::kind("coordination.k8s.io", "v1", "Lease")] {
         if let (Ok(text), Some(ty)) = (std::str::from_utf8(message), ty) {
-            kelson_schema::flat_object::check_against_decoder(text, ty);
+            kelson_kinds::flat_object::check_against_decoder(text, ty);
         }
     }
     let (version, kind) = KINDS[usize::from(kind) % KINDS.len()];
     let ty = schema::kind(version.split_once('/').map_or("", |(group, _)| group), "v1", kind).expect("it is built in");
     let from_text = encode::message_of_text(message, ty);
-    if let Ok(parsed) = serde_json::from_slice::<Value>(message) {
+    if let Ok(parsed) = kelson_tree::parse(message) {
         assert!(from_text.is_some(), "{parsed} has a protobuf form");
     }
     let body = [encode::head(version, kind, message.len()).as_slice(), message].concat();
@@ -53,8 +51,11 @@ pub fn object(data: &[u8]) {
     let Ok(mut object) = protobuf::decode(&body) else { return };
     let encoded = protobuf::encode(&object).expect("it has a protobuf form");
     let mut again = protobuf::decode(&encoded).expect("it can be read again");
-    remove_nulls(&mut object);
-    remove_nulls(&mut again);
+    [&mut object, &mut again].into_iter().for_each(|value| {
+        let mut plain = value.take().into();
+        remove_nulls(&mut plain);
+        *value = plain.into();
+    });
     assert_eq!(again, object);
 }
 
@@ -64,26 +65,21 @@ pub fn gateway(data: &[u8]) {
     cluster::run(&mut choices::Choices(&data[..data.len().min(MAX_CHOICES)]));
 }
 
-/// Checks the readers of status bodies. A replacement that they accept is, for the full parser, the served object with
-/// another status and other annotations. It may lack the entries of `managedFields`.
-pub fn status_body(data: &[u8]) {
-    const SERVED: &str = concat!(
-        r#"{"kind":"K","metadata":{"resourceVersion":"7","annotations":{"a":"1"},"managedFields":[{}],"name":"n"},"#,
-        r#""spec":{"b":[1]},"status":{"c":2}}"#,
-    );
-    let _ = StatusBody::of_patch(data);
-    let Some(body) = StatusBody::of_replacement(data, SERVED) else { return };
-    let (sent, duplicates) = validate::parse_strict(data).expect("the full parser reads it too");
-    assert!(duplicates.is_empty());
-    let mut expected: Value = serde_json::from_str(SERVED).expect("it is JSON");
-    expected["status"] = body.status;
-    if let Some(annotations) = body.annotations {
-        expected["metadata"]["annotations"] = annotations.into();
+/// Checks that the parser of trees has the outcome of `serde_json`. The first line is the model of the rest.
+pub fn json_tree(data: &[u8]) {
+    let (model, text) = data.split_at(memchr::memchr(b'\n', data).unwrap_or(0));
+    let model = kelson_tree::parse(model).unwrap_or_default();
+    let expected = serde_json::from_slice::<serde_json::Value>(text).map(|mut plain| {
+        plain.sort_all_objects();
+        plain.to_string()
+    });
+    let expected = expected.map_err(|error| error.to_string());
+    // The second run finds the texts that the first has left in the model.
+    for _ in 0..2 {
+        let tree = kelson_tree::parse_beside(text, &model).map_err(|error| error.to_string());
+        assert!(tree.iter().all(|tree| tree.text_length() == tree.to_bytes().len()));
+        assert_eq!(tree.map(|tree| tree.to_string()), expected);
     }
-    if sent["metadata"].get("managedFields").is_none() {
-        field_manager::take_entries(&mut expected);
-    }
-    assert_eq!(sent, expected);
 }
 
 /// Checks that any text is refused, or is an expression in CEL whose evaluation ends within its budget.
@@ -92,10 +88,10 @@ pub fn expression(data: &[u8]) {
     if let Ok(checked) = Checked::new(text, &|_| Some(Type::Dyn), Dialect::Device) {
         checked.highest_cost(&Sizes::default());
     }
-    let object = serde_json::json!({"a": [1, 2.5, "é", null, {"b": true}]});
+    let object = kelson_tree::json!({"a": [1, 2.5, "é", null, {"b": true}]});
     if let Ok(expression) = Expression::new(text, &cel::admission::stored) {
         let value =
-            expression.evaluate(&|_| Some(Ok(cel::Value::from_json(&object))), &mut Budget::new(100_000, 100_000));
+            expression.evaluate(&|_| Some(Ok(cel::Value::from_tree(&object))), &mut Budget::new(100_000, 100_000));
         let _ = value.map(|value| value.to_json());
     }
 }
@@ -153,8 +149,8 @@ mod tests {
         }
 
         #[test]
-        fn any_status_body_is_refused_or_read_like_a_whole_object(bytes in changed("status_body")) {
-            status_body(&bytes);
+        fn any_text_is_parsed_as_serde_json_does(bytes in changed("json_tree")) {
+            json_tree(&bytes);
         }
 
         #[test]

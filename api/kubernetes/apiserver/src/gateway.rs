@@ -21,11 +21,11 @@ use crate::audit::AuditRecorder;
 use crate::auth::enrollment::Reader;
 use crate::auth::rbac::{self, Rbac};
 use crate::auth::{AccessControl, Authenticator, AuthorizerChain};
+use crate::cache::Trees;
 use crate::cluster::{Backend, ClusterState, identity};
 use crate::controlplane::custom_resources::{self, Definitions};
 use crate::controlplane::progress::{StartProgress, Step};
 use crate::controlplane::{bootstrap, compaction, elections, flow_control, leases, token_tracking};
-use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
 use crate::peers::{PeerTracker, Peers};
 use crate::server::body::BodyBudget;
@@ -80,8 +80,7 @@ impl Gateway {
         options: GatewayOptions,
     ) -> BoxFuture<'static, Result<Gateway, Error>> {
         Box::pin(async move {
-            let fast_paths = FastPaths::from_environment().map_err(Error::Configuration)?;
-            config.features.scope(Gateway::open(store, config, options, fast_paths, admission::table)).await
+            config.features.scope(Gateway::open(store, config, options, Trees::default(), admission::table)).await
         })
     }
 
@@ -90,7 +89,7 @@ impl Gateway {
         store: Arc<dyn Store>,
         config: Config,
         options: GatewayOptions,
-        fast_paths: FastPaths,
+        trees: Trees,
         table: fn(&ClusterState) -> Table,
     ) -> Result<Gateway, Error> {
         let plugins = PluginSet::new(&config.enabled_admission_plugins, &config.disabled_admission_plugins);
@@ -102,7 +101,7 @@ impl Gateway {
         };
         let peers = Peers::new(&config, &options)?;
         let GatewayOptions { interceptor, tracing, .. } = options;
-        let mut cluster = ClusterState::start(store, config).await?;
+        let mut cluster = ClusterState::start(store, config, trees).await?;
         if let Some(interceptor) = &interceptor {
             cluster.store = interceptor.wrap_store(cluster.store.clone());
         }
@@ -148,7 +147,6 @@ impl Gateway {
             admission,
             aggregator: Aggregator::default(),
             peers,
-            fast_paths,
             interceptor,
             discovery: DiscoveryCache::default(),
             openapi: OpenApiCache::default(),

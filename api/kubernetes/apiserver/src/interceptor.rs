@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{Response, StatusCode};
+use kelson_kinds::validate;
 use kelson_wire::kube::Body;
 use kelson_wire::store::Store;
 use serde_json::Value;
@@ -17,7 +18,7 @@ use serde_json::Value;
 use crate::handlers::{self, dispatch};
 use crate::request::{ApiRequest, negotiation};
 use crate::status::{Answer, StatusError};
-use crate::{User, protobuf, validate};
+use crate::{User, protobuf};
 
 /// Stands between the authorization of a request and its handler.
 #[async_trait::async_trait]
@@ -163,10 +164,12 @@ impl<'a> InterceptedRequest<'a> {
     pub fn decode_body(self) -> Option<Value> {
         let body = Some(self.0.body).filter(|body| !body.is_empty())?;
         if self.0.verb != "patch" {
-            return negotiation::decode(&self.0.parts.headers, body).ok();
+            return negotiation::decode(&self.0.parts.headers, body).ok().map(Value::from);
         }
 
-        serde_json::from_slice(body).ok().or_else(|| validate::parse_strict_yaml(body).ok().map(|(value, _)| value))
+        serde_json::from_slice(body)
+            .ok()
+            .or_else(|| validate::parse_strict_yaml(body).ok().map(|(value, _)| value.into()))
     }
 
     /// The beginning of the store's keys for the resource in the request's namespace.

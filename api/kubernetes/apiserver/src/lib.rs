@@ -5,7 +5,7 @@
 //! | type | has | used by |
 //! |---|---|---|
 //! | `ClusterState` | store, catalog, configuration, outgoing calls | everything below |
-//! | `AccessControl`, `AdmissionState`, `Aggregator`, `FastPaths` | what one stage keeps | that stage, handlers |
+//! | `AccessControl`, `AdmissionState`, `Aggregator` | what one stage keeps | that stage, handlers |
 //! | `ApiRequest` | one request, and references to the above | admission plugins, handlers |
 //! | `ServerState` | all of these; audit, limits, metrics | `server`, the loops of `controlplane` and `aggregator` |
 
@@ -21,14 +21,12 @@ mod controlplane;
 mod custom;
 mod error;
 pub mod exposition;
-mod fast_path;
 mod field_manager;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod fuzz;
 mod gateway;
 mod handlers;
 pub mod interceptor;
-mod key_order;
 mod kinds;
 mod object;
 pub mod openapi;
@@ -43,7 +41,6 @@ mod reviews;
 mod server;
 mod status;
 mod subresources;
-mod text_edit;
 pub mod upgrade_check;
 mod version;
 
@@ -62,8 +59,8 @@ pub use kelson_generic::election::LeadershipTimers;
 pub use kelson_generic::metric_filter::MetricFilter;
 pub use kelson_generic::storage::StoreOverride;
 pub use kelson_generic::webhook::{Credentials, Endpoint};
-pub use kelson_schema::features::{Feature, FeatureGates, Gate};
-use kelson_schema::{cel, json_scan, long_work, nesting, protobuf};
+pub use kelson_kinds::features::{Feature, FeatureGates, Gate};
+use kelson_kinds::{cel, json_scan, long_work, nesting, protobuf};
 pub use kelson_schema::{defaults, schema, table, validate};
 pub use options::GatewayOptions;
 pub use outbound::KubeletClient;

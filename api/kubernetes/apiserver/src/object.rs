@@ -1,9 +1,9 @@
 //! Access to the members and the metadata of an object.
 
-pub(crate) use kelson_schema::table::selector_text;
-use serde_json::{Map, Value, json};
+pub(crate) use kelson_kinds::table::selector_text;
+use kelson_tree::{Map, Value, json};
 
-use crate::nesting::{MAX_STORED, depth};
+use crate::nesting::MAX_STORED;
 use crate::status::{ApiResult, StatusError};
 
 /// The string at a JSON pointer, empty if there is none.
@@ -22,7 +22,7 @@ pub(crate) fn metadata_text<'a>(value: &'a Value, field: &str) -> &'a str {
 }
 
 /// `metadata` as a map, created if it is absent. `value` must be an object.
-pub(crate) fn metadata_mut(value: &mut Value) -> ApiResult<&mut Map<String, Value>> {
+pub(crate) fn metadata_mut(value: &mut Value) -> ApiResult<&mut Map> {
     let broken = || StatusError::internal("the object has no metadata");
     let map = value.as_object_mut().ok_or_else(broken)?;
     // `Map::entry` would allocate the key each time.
@@ -53,11 +53,11 @@ pub(crate) fn with_collector_finalizer(finalizers: &Value, wanted: Option<&str>)
     if let Some(wanted) = wanted.filter(|wanted| !finalizers.iter().any(|one| one == wanted)) {
         finalizers.push(wanted.into());
     }
-    if finalizers.is_empty() { Value::Null } else { Value::Array(finalizers) }
+    if finalizers.is_empty() { Value::Null } else { Value::Array(finalizers.into()) }
 }
 
 /// [`with_collector_finalizer`] in the metadata of an object.
-pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted: Option<&str>) {
+pub(crate) fn set_collector_finalizer(metadata: &mut Map, wanted: Option<&str>) {
     let finalizers = with_collector_finalizer(&metadata.remove("finalizers").unwrap_or_default(), wanted);
     if !finalizers.is_null() {
         metadata.insert("finalizers".into(), finalizers);
@@ -69,7 +69,7 @@ pub(crate) fn set_collector_finalizer(metadata: &mut Map<String, Value>, wanted:
 /// # Errors
 /// 400 if it is deeper than [`MAX_STORED`].
 pub(crate) fn check_depth(object: &Value) -> ApiResult<()> {
-    if depth(object) <= MAX_STORED {
+    if object.depth() <= MAX_STORED {
         return Ok(());
     }
     Err(StatusError::bad_request(format!(

@@ -4,16 +4,16 @@ use std::borrow::Cow;
 
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::config_file::aggregate;
+use kelson_kinds::validate::read::{list, text};
+use kelson_kinds::validate::{Errors, FieldError};
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, full};
 use kelson_wire::store::{BackendError, SizeLimit, StoreError};
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes};
 use crate::cluster::key_prefix::Prefix;
 use crate::registry::Resource;
-use crate::validate::read::{list, text};
-use crate::validate::{Errors, FieldError};
 
 /// One entry of `details.causes`.
 #[derive(Clone, Debug, PartialEq)]
@@ -499,7 +499,7 @@ impl From<BackendError> for StatusError {
 }
 
 /// A 200 response with a JSON body.
-pub(crate) fn json(value: serde_json::Value) -> Response<Body> {
+pub(crate) fn json(value: kelson_tree::Value) -> Response<Body> {
     response_with(StatusCode::OK, "application/json", full(value.to_string()))
 }
 

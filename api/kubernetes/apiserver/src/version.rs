@@ -1,6 +1,6 @@
 //! The version of Kubernetes that the gateway implements.
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use crate::Config;
 

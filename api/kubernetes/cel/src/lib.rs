@@ -25,6 +25,8 @@ pub use error::EvaluationError;
 pub use meter::Meter;
 pub use run::{Program, Scope};
 pub use schema::{SchemaFacts, SchemaKind, ValueSchema, type_of_schema};
+#[doc(hidden)]
+pub use value::borrowed::go_type;
 pub use value::{AccessCheck, Answer, Quantity, Question, Semver, Value};
 
 #[cfg(test)]

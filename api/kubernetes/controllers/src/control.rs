@@ -1,5 +1,6 @@
 //! Writes that several controllers use: creation of pods from a template, deletion, adoption and release.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kelson_objects::{Object, core, meta};
@@ -7,12 +8,13 @@ use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::{ApiError, ApplyOptions, Client, Gvr, Keyed, ObjectMeta, PatchKind};
 use serde::Serialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
 use crate::error::Error;
 use crate::events::Events;
 use crate::slow_start::{MAX_IN_FLIGHT, slow_start};
-use crate::view::{AnyObject, PartialObject, Pod, now_seconds, rfc3339};
+use crate::view::{AnyObject, PartialObject, Pod, Template, now_seconds, rfc3339};
 
 /// Finalizer of an object that is deleted after its dependents.
 pub(crate) const FOREGROUND: &str = "foregroundDeletion";
@@ -58,6 +60,18 @@ pub(crate) fn pod_of(template: &Value, gvr: &Gvr, owner: &ObjectMeta) -> Value {
         *metadata.finalizers_mut() = finalizers.clone();
     }
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template.spec()})
+}
+
+/// Returns the text of [`pod_of`], without parsing the spec.
+pub(crate) fn encoded_pod_of(template: &Template, gvr: &Gvr, owner: &ObjectMeta) -> serde_json::Result<Box<RawValue>> {
+    let (metadata, spec) = template.parts();
+    let pod = pod_of(&json!({"metadata": metadata}), gvr, owner);
+    let mut fields = BTreeMap::new();
+    for (name, value) in pod.as_object().into_iter().flatten() {
+        fields.insert(name.as_str(), to_raw_value(value)?);
+    }
+    fields.extend(spec.map(|spec| ("spec", spec.to_owned())));
+    to_raw_value(&fields)
 }
 
 /// Completes a new object of the resource `gvr` with its type, and with the namespace of `owner`, which controls it.
@@ -294,4 +308,20 @@ pub(crate) fn failed_create(events: &Events, gvr: &Gvr, owner: &ObjectMeta, erro
     }
     events.warning(gvr, owner, "FailedCreate", &format!("Error creating: {error}"));
     Err(error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_encoded_pod_has_the_content_of_a_parsed_one() {
+        let owner = ObjectMeta { name: "web".into(), namespace: "n".into(), uid: "u".into(), ..ObjectMeta::default() };
+        let spec = json!({"containers": [{"name": "c", "args": ["\"a\""]}]});
+        let metadata = json!({"name": "ignored", "labels": {"a": "b"}, "annotations": {"c": "d"}, "finalizers": ["f"]});
+        for template in [json!({"metadata": metadata, "spec": spec}), json!({"spec": spec}), json!({}), Value::Null] {
+            let encoded = encoded_pod_of(&Template::from(&template), &Gvr::REPLICA_SETS, &owner).unwrap();
+            assert_eq!(encoded.get().parse::<Value>().unwrap(), pod_of(&template, &Gvr::REPLICA_SETS, &owner));
+        }
+    }
 }

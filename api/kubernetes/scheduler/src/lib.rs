@@ -26,6 +26,7 @@ mod metrics;
 mod model;
 mod pod_constraints;
 mod pod_groups;
+mod pod_parts;
 mod published;
 mod quarantine;
 mod queues;

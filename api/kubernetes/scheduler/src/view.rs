@@ -2,12 +2,11 @@
 
 use std::sync::{Arc, LazyLock};
 
-use kelson_common::json::Retention;
 use kelson_sched::{
     ContainerRequests, DisruptionBudget, HostPort, Labels, NodeSpec, PodState, PodTemplate, Protocol, Resources, Taint,
     TaintEffect,
 };
-use kelson_wire::kube::{DecodedTexts, Interner, Keyed, ObjectMeta, ObjectReference, PodText, quantity, timestamp};
+use kelson_wire::kube::{DecodedTexts, Interner, Keyed, ObjectMeta, ObjectReference, quantity, timestamp};
 use serde::{Deserialize, Deserializer};
 
 use crate::convert::{keyed, meta, term, toleration};
@@ -16,6 +15,7 @@ use crate::gate::owners;
 use crate::gpu_sharing::view::GpuRole;
 use crate::grouper::lineage::Lineage;
 use crate::pod_groups::view::{GroupApi, GroupReference};
+use crate::pod_parts::PodParts;
 use crate::queues::admission::Admission;
 use crate::queues::view::JobTerms;
 use crate::resizes::{self, SpecRequests};
@@ -31,7 +31,7 @@ const SIMULATED_PROVIDER: &str = "azure:///subscriptions/simulated/";
 
 /// Pods of one owner have equal templates.
 static TEMPLATES: LazyLock<Interner<PodTemplate>> = LazyLock::new(Interner::new);
-/// Pods without a name, node and status, by [`PodText::shared`].
+/// Pods without a name, node and status, by their [shared text](kelson_wire::kube::PodText::shared).
 static SIBLINGS: DecodedTexts<PodView> = DecodedTexts::new();
 /// Labels of nodes. Most have the same keys and values.
 static TEXTS: LazyLock<Interner<str>> = LazyLock::new(Interner::new);
@@ -89,34 +89,25 @@ pub struct PodView {
 }
 
 impl Keyed for PodView {
+    const READS_TREES: bool = true;
+
     fn meta(&self) -> &ObjectMeta {
         &self.meta
     }
 
     fn decode(text: &str) -> serde_json::Result<PodView> {
-        PodView::from_siblings(text).map_or_else(|| serde_json::from_str(text), Ok)
+        PodParts::of_text(text).and_then(PodView::from_siblings).map_or_else(|| serde_json::from_str(text), Ok)
+    }
+
+    fn decode_tree(tree: &kelson_tree::Value) -> serde_json::Result<PodView> {
+        PodParts::of_tree(tree).and_then(PodView::from_siblings).map_or_else(|| PodView::deserialize(tree), Ok)
     }
 }
 
 impl PodView {
     /// Decodes only what the pod does not share with its siblings. `None` if it has to be decoded as a whole.
-    fn from_siblings(text: &str) -> Option<PodView> {
-        let mut status = raw::PodStatus::default();
-        let mut conditions = "[]";
-        let pod = PodText::parse(text, |cursor| {
-            cursor.members(|key, cursor| {
-                match key {
-                    "phase" => status.phase = cursor.plain_string()?.into(),
-                    "startTime" => status.start_time = Some(cursor.plain_string()?.into()),
-                    "nominatedNodeName" => status.nominated_node_name = cursor.plain_string()?.into(),
-                    "conditions" => conditions = cursor.value()?,
-                    "observedGeneration" => status.observed_generation = Some(cursor.value()?.parse().ok()?),
-                    "extendedResourceClaimStatus" => return None,
-                    _ => return cursor.skip(Retention::Keep),
-                }
-                Some(Retention::Keep)
-            })
-        })?;
+    fn from_siblings(parts: PodParts<'_>) -> Option<PodView> {
+        let PodParts { pod, mut status, conditions } = parts;
         // Most pods with claims have no sibling, and would be decoded twice.
         if pod.shared.contains("\"resourceClaims\":") {
             return None;
@@ -130,11 +121,11 @@ impl PodView {
         if sibling.gpu_role.is_some() {
             return None;
         }
-        if pod.node_name.is_empty() || conditions.contains(PREEMPTED) {
-            status.conditions = serde_json::from_str(conditions).ok()?;
+        if pod.node_name.is_empty() || conditions.mention("reason", PREEMPTED) {
+            status.conditions = conditions.decode()?;
         }
         let meta = pod.metadata(sibling.meta.namespace.clone());
-        let has_condition = || conditions.contains(resizes::CONDITION_PREFIX);
+        let has_condition = || conditions.mention("type", resizes::CONDITION_PREFIX);
         if !pod.node_name.is_empty()
             && resizes::is_unfinished(meta.generation, meta.is_terminating(), status.observed_generation, has_condition)
         {
@@ -490,7 +481,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_is_the_same_if_it_is_decoded_from_its_siblings() {
+    fn a_pod_is_the_same_if_it_is_decoded_from_its_siblings_or_from_a_tree() {
         let base = json!({
             "metadata": {"name": "web-1", "namespace": "n", "uid": "u", "resourceVersion": "7", "ownerReferences": [
                 {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "controller": true}]},
@@ -501,7 +492,9 @@ mod tests {
             "status": {"phase": "Failed", "startTime": "2026-01-02T03:04:05Z", "conditions": [
                 {"type": "PodScheduled", "status": "False", "message": "\"m\""}]},
         });
-        assert!(PodView::from_siblings(&base.to_string()).is_some());
+        let tree_of = |text: &str| kelson_tree::parse(text.as_bytes()).unwrap();
+        assert!(PodParts::of_text(&base.to_string()).and_then(PodView::from_siblings).is_some());
+        assert!(PodParts::of_tree(&tree_of(&base.to_string())).and_then(PodView::from_siblings).is_some());
         for extreme in Extreme::ALL {
             let extremes = sample(schema::kind("", "v1", "Pod").unwrap(), extreme);
             for part in ["metadata", "spec", "status"] {
@@ -511,9 +504,33 @@ mod tests {
                     let text = pod.to_string();
                     let whole: PodView = serde_json::from_str(&text).unwrap();
                     assert_eq!(format!("{:?}", PodView::decode(&text).unwrap()), format!("{whole:?}"), "{field}");
+                    let tree = tree_of(&text);
+                    for pod in [PodView::decode_tree(&tree), PodView::deserialize(&tree)] {
+                        assert_eq!(format!("{:?}", pod.unwrap()), format!("{whole:?}"), "{field}");
+                    }
                 }
             }
         }
+    }
+
+    #[test]
+    fn the_tree_of_a_bound_pod_shows_its_preemption_and_its_resize() {
+        let cpu = |amount: &str| json!({"requests": {"cpu": amount}});
+        let decode = |condition: serde_json::Value| {
+            let pod = json!({
+                "metadata": {"name": "bound", "generation": 3, "deletionTimestamp": "2026-01-02T03:04:05Z"},
+                "spec": {"nodeName": "node", "containers": [{"name": "c", "resources": cpu("1")}]},
+                "status": {"observedGeneration": 3, "conditions": [condition], "containerStatuses": [
+                    {"name": "c", "resources": cpu("2")}]},
+            });
+            let text = pod.to_string();
+            let view = PodView::decode_tree(&kelson_tree::parse(text.as_bytes()).unwrap()).unwrap();
+            assert_eq!(format!("{view:?}"), format!("{:?}", serde_json::from_str::<PodView>(&text).unwrap()));
+            view
+        };
+        let preempted = decode(json!({"type": "DisruptionTarget", "status": "True", "reason": PREEMPTED}));
+        let resized = decode(json!({"type": "PodResizeInProgress", "status": "True"}));
+        assert!(preempted.preempted && preempted.template != resized.template);
     }
 
     #[test]

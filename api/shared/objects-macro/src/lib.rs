@@ -8,8 +8,10 @@ use syn::{Attribute, Error, Field, GenericArgument, Ident, ItemStruct, LitStr, P
 
 /// Turns the declaration of a struct into a JSON value with methods for the declared fields.
 #[proc_macro_attribute]
-pub fn json_object(_: proc_macro::TokenStream, item: proc_macro::TokenStream) -> proc_macro::TokenStream {
-    syn::parse(item).and_then(expand).unwrap_or_else(Error::into_compile_error).into()
+pub fn json_object(module: proc_macro::TokenStream, item: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    let module = Some(TokenStream::from(module)).filter(|module| !module.is_empty()).into_iter();
+    let root = quote!(::kelson_objects #(::#module)*);
+    syn::parse(item).and_then(|item| expand(item, &root)).unwrap_or_else(Error::into_compile_error).into()
 }
 
 /// Derives `Default` and `Deserialize` by the conventions of Kubernetes' JSON.
@@ -34,16 +36,17 @@ fn is_collection(declared: &Type) -> bool {
     name == "Vec" || name == "BTreeMap" || declared.path.is_ident("StringMap")
 }
 
-fn expand(declaration: ItemStruct) -> syn::Result<TokenStream> {
+/// `root` is the module whose values and traits the type stands on.
+fn expand(declaration: ItemStruct, root: &TokenStream) -> syn::Result<TokenStream> {
     let ItemStruct { attrs, vis, ident, fields, .. } = declaration;
-    let methods = fields.iter().map(|field| accessors(field, &vis)).collect::<syn::Result<TokenStream>>()?;
+    let methods = fields.iter().map(|field| accessors(field, &vis, root)).collect::<syn::Result<TokenStream>>()?;
 
     Ok(quote! {
         #(#attrs)*
         #[repr(transparent)]
-        #vis struct #ident(::kelson_objects::private::Value);
+        #vis struct #ident(#root::private::Value);
 
-        ::kelson_objects::implement_object!([] #ident);
+        ::kelson_objects::implement_object!((#root) [] #ident);
 
         impl #ident {
             #methods
@@ -52,12 +55,12 @@ fn expand(declaration: ItemStruct) -> syn::Result<TokenStream> {
 }
 
 /// The getter of a field, and its setter (for a scalar) or its mutable reference (for all else).
-fn accessors(field: &Field, vis: &syn::Visibility) -> syn::Result<TokenStream> {
+fn accessors(field: &Field, vis: &syn::Visibility, root: &TokenStream) -> syn::Result<TokenStream> {
     let getter = field.ident.as_ref().ok_or_else(|| Error::new_spanned(field, "a field needs a name"))?;
     let name = getter.unraw().to_string();
     let key = renamed(&field.attrs)?.unwrap_or_else(|| name.to_lower_camel_case());
     let docs = field.attrs.iter().filter(|attribute| !attribute.path().is_ident("json"));
-    let private = quote!(::kelson_objects::private);
+    let private = quote!(#root::private);
     let declared = &field.ty;
 
     let optional = argument_of_option(declared);
@@ -70,19 +73,19 @@ fn accessors(field: &Field, vis: &syn::Visibility) -> syn::Result<TokenStream> {
             #(#docs)*
             #[inline]
             #vis fn #getter(&self) -> &#declared {
-                <#declared as ::kelson_objects::Object>::of(#private::member(&self.0, #key))
+                <#declared as #root::Object>::of(#private::member(&self.0, #key))
             }
 
             #[inline]
             #vis fn #mutable(&mut self) -> &mut #declared {
-                <#declared as ::kelson_objects::Object>::of_mut(#private::member_mut(&mut self.0, #key))
+                <#declared as #root::Object>::of_mut(#private::member_mut(&mut self.0, #key))
             }
         });
     };
 
     let scalar = optional.unwrap_or(declared);
     let setter = Ident::new(&format!("set_{name}"), Span::call_site());
-    let read = quote!(<#scalar as ::kelson_objects::Element>::read(#private::member(&self.0, #key)));
+    let read = quote!(<#scalar as #root::Element>::read(#private::member(&self.0, #key)));
     let (result, read) = match optional {
         Some(_) => (quote!(Option<#result>), read),
         None => (result, quote!(#read.unwrap_or_default())),
@@ -95,7 +98,7 @@ fn accessors(field: &Field, vis: &syn::Visibility) -> syn::Result<TokenStream> {
         }
 
         #[inline]
-        #vis fn #setter(&mut self, value: impl ::kelson_objects::Assignable<#scalar>) {
+        #vis fn #setter(&mut self, value: impl #root::Assignable<#scalar>) {
             #private::assign(&mut self.0, #key, value.into_member());
         }
     })

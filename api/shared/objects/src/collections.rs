@@ -3,10 +3,9 @@
 use std::marker::PhantomData;
 use std::ops::Index;
 
-use serde_json::Value;
-
-use crate::private::{member_mut, members_mut};
-use crate::{Element, Object, implement_object};
+use super::private::{Members, Value, member_mut, members_mut};
+use super::{Element, Object};
+use crate::implement_object;
 
 /// An array. Any other value reads as an empty one. Iteration skips scalars of another type.
 #[repr(transparent)]
@@ -16,8 +15,8 @@ pub struct List<T>(Value, PhantomData<T>);
 #[repr(transparent)]
 pub struct Map<T>(Value, PhantomData<T>);
 
-implement_object!([T] List<T>, PhantomData);
-implement_object!([T] Map<T>, PhantomData);
+implement_object!((super) [T] List<T>, PhantomData);
+implement_object!((super) [T] Map<T>, PhantomData);
 
 impl<T: Element> List<T> {
     fn values(&self) -> &[Value] {
@@ -44,7 +43,7 @@ impl<T: Element> List<T> {
     pub fn push(&mut self, element: impl Into<Value>) {
         match &mut self.0 {
             Value::Array(values) => values.push(element.into()),
-            other => *other = Value::Array(vec![element.into()]),
+            other => *other = vec![element.into()].into(),
         }
     }
 
@@ -121,7 +120,7 @@ impl<T: Element> DoubleEndedIterator for Iter<'_, T> {
 
 impl<T: Element> Map<T> {
     pub fn len(&self) -> usize {
-        self.0.as_object().map_or(0, serde_json::Map::len)
+        self.0.as_object().map_or(0, Members::len)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -137,7 +136,7 @@ impl<T: Element> Map<T> {
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &str> {
-        self.0.as_object().into_iter().flat_map(serde_json::Map::keys).map(String::as_str)
+        self.0.as_object().into_iter().flat_map(Members::keys).map(|key| key.as_str())
     }
 
     /// The entries, in the order of their keys. Scalars of another type are skipped.
@@ -148,7 +147,7 @@ impl<T: Element> Map<T> {
 
     /// Sets an entry. An absent map is created.
     pub fn insert(&mut self, key: impl Into<String>, value: impl Into<Value>) {
-        members_mut(&mut self.0).insert(key.into(), value.into());
+        *members_mut(&mut self.0).entry(key.into()).or_insert(Value::Null) = value.into();
     }
 
     pub fn remove(&mut self, key: &str) -> Option<Value> {

@@ -23,7 +23,7 @@
 //! assert_eq!(Network::of(&json!({"enableDDoS": true})).is_protected(), Some(true));
 //! ```
 //!
-//! The modules have Kubernetes' types, from `api/kubernetes/schema/src/schema/data`. [`json_object`] declares others.
+//! The modules have Kubernetes' types, from `api/kubernetes/kinds/src/schema/data`. [`json_object`] declares others.
 //! The key of a field is its name in camel case, unless `#[json("key")]` gives another.
 //!
 //! | declared as | getter | if absent, null or of another type | changed with |
@@ -45,17 +45,35 @@ extern crate self as kelson_objects;
 pub mod azure;
 mod collections;
 pub mod documents;
+mod implement;
 pub mod kubeconfig;
 mod object;
 mod scalar;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod tree;
 
 pub use collections::{Iter, List, Map};
 pub use kelson_objects_macro::{json_object, json_view};
+pub use object::Object;
 #[doc(hidden)]
 pub use object::private;
-pub use object::{Object, null_default};
 pub use scalar::{Assignable, Element};
+
+/// The values that the types of this module stand on.
+mod json {
+    pub use serde_json::Value;
+    pub type Members = serde_json::Map<String, Value>;
+}
+
+/// Reads `null` as the default, as Kubernetes clients write empty maps and lists either way.
+pub fn null_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+where
+    D: serde::Deserializer<'de>,
+    T: Default + serde::Deserialize<'de>,
+{
+    Ok(<Option<T> as serde::Deserialize>::deserialize(deserializer)?.unwrap_or_default())
+}
 
 include!(concat!(env!("OUT_DIR"), "/kubernetes.rs"));

@@ -1,6 +1,6 @@
 //! What all typed objects have in common: they are a JSON value under another name.
 
-use serde_json::Value;
+use super::json::Value;
 
 /// A JSON value with typed fields.
 ///
@@ -59,78 +59,12 @@ pub unsafe trait Object: From<Value> + Into<Value> {
 // SAFETY: the type is `Value`.
 unsafe impl Object for Value {}
 
-/// Implements [`Object`] and the standard traits for a transparent struct whose first field is a `Value`.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! implement_object {
-    ([$($parameter:ident)?] $type:ty $(, $marker:expr)?) => {
-        const _: () = {
-            use $crate::private::{Value, serde};
-
-            // SAFETY: `json_object`, `List` and `Map` declare transparent structs around any value.
-            unsafe impl<$($parameter)?> $crate::Object for $type {}
-
-            impl<$($parameter)?> From<Value> for $type {
-                #[inline]
-                fn from(value: Value) -> Self {
-                    Self(value $(, $marker)?)
-                }
-            }
-
-            impl<$($parameter)?> From<$type> for Value {
-                #[inline]
-                fn from(object: $type) -> Self {
-                    object.0
-                }
-            }
-
-            impl<$($parameter)?> Clone for $type {
-                #[inline]
-                fn clone(&self) -> Self {
-                    <Self as From<Value>>::from(self.0.clone())
-                }
-            }
-
-            impl<$($parameter)?> Default for $type {
-                #[inline]
-                fn default() -> Self {
-                    <Self as From<Value>>::from(Value::Null)
-                }
-            }
-
-            impl<$($parameter)?> PartialEq for $type {
-                #[inline]
-                fn eq(&self, other: &Self) -> bool {
-                    self.0 == other.0
-                }
-            }
-
-            impl<$($parameter)?> ::std::fmt::Debug for $type {
-                #[inline]
-                fn fmt(&self, formatter: &mut ::std::fmt::Formatter<'_>) -> ::std::fmt::Result {
-                    ::std::fmt::Display::fmt(&self.0, formatter)
-                }
-            }
-
-            impl<$($parameter)?> serde::Serialize for $type {
-                fn serialize<S: serde::Serializer>(&self, serializer: S) -> ::std::result::Result<S::Ok, S::Error> {
-                    self.0.serialize(serializer)
-                }
-            }
-
-            impl<'de, $($parameter)?> serde::Deserialize<'de> for $type {
-                fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> ::std::result::Result<Self, D::Error> {
-                    <Value as serde::Deserialize>::deserialize(deserializer).map(<Self as From<Value>>::from)
-                }
-            }
-        };
-    };
-}
-
 /// What the code of the macros calls.
 pub mod private {
     pub use serde;
-    pub use serde_json::Value;
+
+    pub(crate) use super::super::json::Members;
+    pub use super::super::json::Value;
 
     /// A member of an object, or null.
     pub fn member<'a>(object: &'a Value, key: &str) -> &'a Value {
@@ -151,19 +85,10 @@ pub mod private {
     }
 
     /// The members of an object. Any other value is replaced by an empty object.
-    pub(crate) fn members_mut(object: &mut Value) -> &mut serde_json::Map<String, Value> {
+    pub(crate) fn members_mut(object: &mut Value) -> &mut Members {
         if !object.is_object() {
-            *object = Value::Object(serde_json::Map::new());
+            *object = Value::Object(Members::new());
         }
         object.as_object_mut().expect("an object")
     }
-}
-
-/// Reads `null` as the default, as Kubernetes clients write empty maps and lists either way.
-pub fn null_default<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: serde::Deserializer<'de>,
-    T: Default + serde::Deserialize<'de>,
-{
-    Ok(<Option<T> as serde::Deserialize>::deserialize(deserializer)?.unwrap_or_default())
 }

@@ -1,8 +1,7 @@
 //! How strings, numbers and booleans are read from JSON and written to it.
 
-use serde_json::Value;
-
-use crate::Object;
+use super::Object;
+use super::private::Value;
 
 /// A type that a field, a list or a map can hold.
 pub trait Element {

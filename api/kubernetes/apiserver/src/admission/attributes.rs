@@ -5,14 +5,14 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use http::StatusCode;
-use serde_json::{Value, json};
+use kelson_kinds::validate::format::qualified_name;
+use kelson_tree::{Value, json};
 
 use crate::json_scan;
 use crate::object::metadata_text;
 use crate::registry::{Resource, Subresource};
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::StatusError;
-use crate::validate::format::qualified_name;
 
 /// What a request does to an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,11 +54,6 @@ pub struct Attributes<'a> {
     pub dry_run: bool,
     /// Whether webhooks or policies had the chance to change the object after the built-in plugins.
     pub is_hooked: bool,
-    /// Whether the objects lack their `managedFields`. The handler has found no webhook or policy that needs their
-    /// tree, and one that appears meanwhile does not run.
-    pub is_partial: bool,
-    /// The text of those that a new object lacks. Validating hooks get them.
-    pub entries: Option<String>,
     /// JSON text of the namespace object, looked up at first use. Empty if there is none.
     namespace_text: OnceLock<Bytes>,
     /// The text from the store, if the cache has none.
@@ -82,8 +77,6 @@ impl<'a> Attributes<'a> {
             delete_options: None,
             dry_run,
             is_hooked: false,
-            is_partial: false,
-            entries: None,
             namespace_text: OnceLock::new(),
             stored_namespace: OnceLock::new(),
         }

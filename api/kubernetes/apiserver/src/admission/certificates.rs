@@ -1,6 +1,6 @@
 //! CertificateSigningRequests: the user that asks for a certificate is recorded in the request.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use crate::User;
 
@@ -18,7 +18,7 @@ pub fn set_requester(user: &User, value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kelson_tree::json;
 
     #[test]
     fn a_requester_cannot_claim_another_name() {

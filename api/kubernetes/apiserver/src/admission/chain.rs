@@ -1,15 +1,12 @@
-//! What a plugin declares, and what follows from the declarations: the steps that a request passes, and whether a fast
-//! path may leave them out. A step that declares nothing handles every request, and no fast path gets past it.
-
-use std::sync::Arc;
+//! What a plugin declares, and the steps that a request passes by these declarations. A step that declares nothing
+//! handles every request.
 
 use futures_util::future::BoxFuture;
+use kelson_tree::Value;
 use rustc_hash::FxHashMap;
-use serde_json::Value;
 
 use super::{Attributes, Operation, Plugin, PluginSet};
-use crate::cluster::CoreResources;
-use crate::registry::{Served, Subresource};
+use crate::registry::Subresource;
 use crate::status::ApiResult;
 
 /// What a step does with the written object. For a deletion that is the present one, and changes are dropped.
@@ -18,35 +15,6 @@ pub enum Action {
     Change(fn(&Attributes<'_>, &mut Value) -> ApiResult<()>),
     CheckAsync(for<'a> fn(&'a Attributes<'a>, &'a Value) -> BoxFuture<'a, ApiResult<()>>),
     ChangeAsync(for<'a> fn(&'a Attributes<'a>, &'a mut Value) -> BoxFuture<'a, ApiResult<()>>),
-}
-
-/// A resource whose cached objects steer the built-in plugins.
-#[derive(Clone, Copy, PartialEq)]
-pub enum Cached {
-    IngressClasses,
-    LimitRanges,
-    Namespaces,
-    PriorityClasses,
-    ResourceQuotas,
-    RuntimeClasses,
-    ServiceAccounts,
-    StorageClasses,
-}
-
-impl Cached {
-    /// Each one with its resource.
-    pub fn all(core: &CoreResources) -> [(Cached, &Arc<Served>); 8] {
-        [
-            (Cached::IngressClasses, &core.ingress_classes),
-            (Cached::LimitRanges, &core.limit_ranges),
-            (Cached::Namespaces, &core.namespaces),
-            (Cached::PriorityClasses, &core.priority_classes),
-            (Cached::ResourceQuotas, &core.resource_quotas),
-            (Cached::RuntimeClasses, &core.runtime_classes),
-            (Cached::ServiceAccounts, &core.service_accounts),
-            (Cached::StorageClasses, &core.storage_classes),
-        ]
-    }
 }
 
 /// Groups and plural names of resources in their stored version.
@@ -61,10 +29,7 @@ pub struct Step {
     resources: Resources,
     subresources: &'static [Option<Subresource>],
     pub(super) is_idle: fn(&Attributes<'_>) -> bool,
-    reads_entries: fn(&Attributes<'_>) -> bool,
-    /// `None`: the step may read anything, or have effects.
-    caches: Option<&'static [Cached]>,
-    needs_only_outline: fn(&Attributes<'_>) -> bool,
+    reads_namespace: bool,
 }
 
 impl Step {
@@ -83,9 +48,7 @@ impl Step {
             resources: &[],
             subresources: &[],
             is_idle: |_| false,
-            reads_entries: |_| true,
-            caches: None,
-            needs_only_outline: |_| false,
+            reads_namespace: false,
         }
     }
 
@@ -104,31 +67,14 @@ impl Step {
         Step { subresources, ..self }
     }
 
-    /// Has nothing to do for some requests, and is not called for them. A fast path asks before it has the objects.
+    /// Has nothing to do for some requests, and is not called for them.
     pub fn idle_if(self, is_idle: fn(&Attributes<'_>) -> bool) -> Step {
         Step { is_idle, ..self }
     }
 
-    /// Neither reads nor changes `managedFields`.
-    pub fn ignores_entries(self) -> Step {
-        self.reads_entries_if(|_| false)
-    }
-
-    /// Needs `managedFields` in the trees only for some requests.
-    pub fn reads_entries_if(self, reads_entries: fn(&Attributes<'_>) -> bool) -> Step {
-        Step { reads_entries, ..self }
-    }
-
-    /// Reads nothing but the request, the objects without `managedFields`, and these caches. A pod from the same body
-    /// is admitted without the step until one of the caches changes.
-    pub fn reads(self, caches: &'static [Cached]) -> Step {
-        Step { caches: Some(caches), ..self.ignores_entries() }
-    }
-
-    /// Is a check without effects that needs only outlines of the objects for some requests. An outline has the
-    /// `spec.nodeName` of the present object and a written `status`. The write changes no labels and no owners.
-    pub fn reads_outline_if(self, needs_only_outline: fn(&Attributes<'_>) -> bool) -> Step {
-        Step { needs_only_outline, ..self.ignores_entries() }
+    /// Reads the namespace of the request, which is then loaded from the store if the cache lacks it.
+    pub fn reads_namespace(self) -> Step {
+        Step { reads_namespace: true, ..self }
     }
 }
 
@@ -158,8 +104,7 @@ pub struct Chain {
     /// The resources that a step names.
     by_resource: FxHashMap<(&'static str, &'static str), StepSet>,
     of_other_resources: StepSet,
-    by_cache: [StepSet; 8],
-    reading_anything: StepSet,
+    reading_namespace: StepSet,
 }
 
 impl Chain {
@@ -185,16 +130,13 @@ impl Chain {
             set(&|step| step.subresources.is_empty() || step.subresources.iter().any(|one| slot(*one) == wanted))
         };
         let of_resource = |name| set(&|step| step.resources.is_empty() || step.resources.contains(&name));
-        let of_cache =
-            |wanted: usize| set(&|step| step.caches.unwrap_or_default().iter().any(|one| *one as usize == wanted));
         Chain {
             by_phase: std::array::from_fn(|phase| positions(&|at| phases[at] == phase)),
             by_operation: std::array::from_fn(of_operation),
             by_subresource: std::array::from_fn(of_subresource),
             by_resource: steps.iter().flat_map(|step| step.resources).map(|name| (*name, of_resource(*name))).collect(),
             of_other_resources: set(&|step| step.resources.is_empty()),
-            by_cache: std::array::from_fn(of_cache),
-            reading_anything: set(&|step| step.caches.is_none()),
+            reading_namespace: set(&|step| step.reads_namespace),
             steps,
         }
     }
@@ -239,64 +181,11 @@ impl<'a> Steps<'a> {
         Steps { chain: self.chain, set: self.set & set }
     }
 
-    /// The steps for which `keep` holds.
-    fn retained(&self, keep: impl Fn(&Step) -> bool) -> Steps<'a> {
-        let mut rest = self.set;
-        let mut kept = 0;
-        while let Some(step) = self.chain.steps.get(rest.trailing_zeros() as usize) {
-            kept |= StepSet::from(keep(step)) << rest.trailing_zeros();
-            rest &= rest - 1;
-        }
-        self.within(kept)
-    }
-
     pub(super) fn in_phase(&self, phase: Phase) -> Steps<'a> {
         self.within(self.chain.by_phase[phase as usize])
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.set == 0
-    }
-
-    /// Whether a step has declared that it reads a cache.
-    pub(super) fn read(&self, cached: Cached) -> bool {
-        self.set & self.chain.by_cache[cached as usize] != 0
-    }
-
-    /// Whether the objects need their `managedFields` in their trees.
-    pub fn need_entries(&self, attributes: &Attributes<'_>) -> bool {
-        self.clone().any(|step| (step.reads_entries)(attributes) && !(step.is_idle)(attributes))
-    }
-
-    /// A number that changes with everything that the steps read of the cluster. `None` if each request has to be
-    /// admitted by itself.
-    pub fn inputs(&self, attributes: &Attributes<'_>) -> Option<u64> {
-        if self.within(self.chain.reading_anything).any(|step| !(step.is_idle)(attributes)) {
-            return None;
-        }
-
-        let core = &attributes.request.cluster.core;
-        let read = Cached::all(core).into_iter().filter(|(cached, _)| self.read(*cached)).map(|(_, served)| served);
-        // A hook that is created and deleted meanwhile may have changed an object.
-        let stored: u64 = read.chain(&core.admission).map(|served| served.storage.cache.changes()).sum();
-        Some(stored + attributes.request.admission.manifests.changes())
-    }
-
-    /// Takes out a plugin whose work a fast path does itself. Returns whether it was there.
-    pub fn take_over(&mut self, plugin: Plugin) -> bool {
-        let own = self.retained(|step| step.plugin == Some(plugin));
-        self.set &= !own.set;
-        !own.is_empty()
-    }
-
-    /// The checks that remain for a write without whole objects. `None` if a step needs more than their outlines.
-    pub fn on_outline(&self, attributes: &Attributes<'_>) -> Option<Steps<'a>> {
-        let active = self.retained(|step| !(step.is_idle)(attributes));
-        active.clone().all(|step| (step.needs_only_outline)(attributes)).then_some(active)
-    }
-
-    /// Whether the checks of [`Steps::on_outline`] accept a write. The general path words a refusal.
-    pub fn accept(&self, attributes: &Attributes<'_>, outline: &Value) -> bool {
-        self.clone().all(|step| matches!(step.action, Action::Check(check) if check(attributes, outline).is_ok()))
+    pub(super) fn read_namespace(&self) -> bool {
+        self.set & self.chain.reading_namespace != 0
     }
 }

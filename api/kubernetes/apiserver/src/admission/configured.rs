@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use kelson_generic::admission::EventOrigin;
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::Attributes;
 use crate::status::{ApiResult, StatusError};
@@ -17,7 +17,7 @@ pub fn limit_events(attributes: &Attributes<'_>, event: &Value) -> ApiResult<()>
     let Some(plugin) = request.admission.settings.event_rate.as_ref().filter(|_| !attributes.dry_run) else {
         return Ok(());
     };
-    let origin = EventOrigin { namespace: &attributes.namespace, user: &request.user.name, event };
+    let origin = EventOrigin { namespace: &attributes.namespace, user: &request.user.name, event: &event.into() };
     let refuse =
         |why| StatusError::too_many_requests().with_retry_after(0).with_message(format!("Too many requests: {why}"));
     plugin.admit(origin, Instant::now()).map_err(refuse)
@@ -33,7 +33,7 @@ pub async fn check_images(attributes: &Attributes<'_>, pod: &Value) -> ApiResult
         None => &["containers", "initContainers"],
         Some(_) => &["ephemeralContainers"],
     };
-    let verdict = plugin.review(&attributes.namespace, pod, lists).await;
+    let verdict = plugin.review(&attributes.namespace, &pod.into(), lists).await;
     verdict.annotations.into_iter().for_each(|(name, value)| attributes.annotate(name, value));
     verdict.refusal.map_or(Ok(()), |why| Err(attributes.forbidden(pod, why)))
 }

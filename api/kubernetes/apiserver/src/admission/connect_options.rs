@@ -1,6 +1,6 @@
 //! The options of a request that opens a connection to a pod, node or service, as an object (`PodExecOptions`).
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use crate::registry::Subresource;
 use crate::request::ApiRequest;

@@ -1,8 +1,8 @@
 //! DenyServiceExternalIPs: a Service may lose external addresses and get no new ones.
 
-use kelson_objects::Object;
-use kelson_objects::core::Service;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::Service;
+use kelson_tree::Value;
 
 use super::Attributes;
 use crate::status::ApiResult;

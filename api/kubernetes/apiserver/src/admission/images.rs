@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use serde_json::{Value, json};
+use kelson_kinds::validate::read;
+use kelson_tree::{Value, json};
 
 use super::Attributes;
 use crate::status::ApiResult;
-use crate::validate::read;
 
 const CONTAINERS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 

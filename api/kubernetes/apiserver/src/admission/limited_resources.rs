@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 
 use kelson_generic::admission::ScopeRequirement;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::amount::Amount;
-use kelson_wire::kube::quota::{self, resource_list};
-use serde_json::{Value, json};
+use kelson_wire::kube::quota::{self};
 
 use super::Attributes;
+use super::amounts::{counted, resource_list};
 use super::usage::Meter;
 use crate::status::{ApiResult, StatusError};
 
@@ -21,13 +22,14 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let group = resource.group.as_str();
     let plural = resource.plural.as_str();
     let meter = Meter::new(attributes);
-    let usage = meter.usage(object);
-    let before = attributes.old.map(|old| meter.usage(old)).unwrap_or_default();
+    let plain = counted(object);
+    let usage = meter.usage(&plain);
+    let before = attributes.old.map(|old| meter.usage(&counted(old))).unwrap_or_default();
     if usage.iter().all(|(name, amount)| *amount <= before.get(name).copied().unwrap_or(Amount::count(0))) {
         return Ok(());
     }
     let quotas = attributes.request.cluster.core.resource_quotas.storage.objects(&attributes.namespace);
-    let applying = quotas.iter().filter(|quota| quota::is_in_scope(group, plural, object, quota));
+    let applying = quotas.iter().filter(|quota| quota::is_in_scope(group, plural, &plain, &counted(quota)));
     let covered: BTreeSet<String> =
         applying.flat_map(|quota| resource_list(quota.pointer("/status/hard")).into_keys()).collect();
     let own = || all.iter().filter(|limited| resource.is(&limited.api_group, &limited.resource));
@@ -39,7 +41,7 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     }
     let matches = |requirement: &Value| {
         let scoped = json!({"spec": {"scopeSelector": {"matchExpressions": [requirement]}}});
-        quota::is_in_scope(group, plural, object, &scoped)
+        quota::is_in_scope(group, plural, &plain, &scoped.into())
     };
     let scopes: Vec<Value> = quotas.iter().flat_map(requirements).filter(matches).collect();
     let needed = all.iter().flat_map(|limited| &limited.match_scopes).filter(|needed| matches(&json!(needed)));

@@ -1,10 +1,11 @@
 //! LimitRanger: the defaults and limits of LimitRanges for containers, pods and claims.
 
 use kelson_generic::config_file::aggregate;
+use kelson_tree::{Map, Text, Value, json};
 use kelson_wire::kube::amount::Amount;
-use kelson_wire::kube::quota::{ResourceList, resource_list, sum_containers};
-use serde_json::{Map, Value, json};
+use kelson_wire::kube::quota::{ResourceList, sum_containers};
 
+use super::amounts::{counted, resource_list};
 use super::state::limit_ranges::{self, Limit};
 use super::{Attributes, Operation};
 use crate::object::metadata_mut;
@@ -67,10 +68,10 @@ fn default_resources(pod: &mut Value, limits: &[Limit]) -> ApiResult<()> {
 }
 
 /// Adds the resources that a container does not name; returns their names.
-fn add_missing(container: &mut Value, field: &str, defaults: &Map<String, Value>) -> Vec<String> {
-    let missing = |(name, _): &(&String, &Value)| container["resources"][field].get(name.as_str()).is_none();
+fn add_missing(container: &mut Value, field: &str, defaults: &Map) -> Vec<String> {
+    let missing = |(name, _): &(&Text, &Value)| container["resources"][field].get(name.as_str()).is_none();
     let missing: Vec<_> = defaults.iter().filter(missing).collect();
-    let mut names: Vec<String> = missing.iter().map(|(name, _)| (*name).clone()).collect();
+    let mut names: Vec<String> = missing.iter().map(|(name, _)| name.to_string()).collect();
     for (name, value) in missing {
         container["resources"][field][name] = value.clone();
     }
@@ -100,8 +101,8 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
                 ("Pod", true) => {
                     // A pod is checked by its specification, whatever its containers have at the moment.
                     let plain = json!({"spec": object["spec"]});
-                    let requests = sum_containers(&plain, "requests");
-                    let limits = sum_containers(&plain, "limits");
+                    let requests = sum_containers(&counted(&plain), "requests");
+                    let limits = sum_containers(&counted(&plain), "limits");
                     check_limit(limit, &requests, &limits, &mut errors);
                 }
                 ("PersistentVolumeClaim", false) => {

@@ -2,8 +2,9 @@
 //!
 //! The plugins are those of kube-apiserver, in its order ([`Plugin`]). Mutating plugins see an object with its
 //! defaults, and validating ones its final form. An update that meets a conflict runs admission again on the new
-//! object. `table` has what each plugin handles and reads; `phases` and the fast paths follow it.
+//! object. `table` has what each plugin handles and reads; `phases` follows it.
 
+mod amounts;
 mod attributes;
 mod certificates;
 mod chain;
@@ -44,15 +45,15 @@ mod usage;
 
 pub use attributes::{Attributes, Operation};
 pub use certificates::set_requester;
+pub use chain::Table;
 #[cfg(test)]
 pub use chain::{Action, Step};
-pub use chain::{Steps, Table};
 pub use dynamic::{Guarded, type_check, write_own};
-pub use nodes::{note_empty_resources, topology_labels};
+pub use nodes::note_empty_resources;
 pub use phases::{connect, delete, has_hooks, is_configured_by, mutate, validate};
 pub use plugins::{Plugin, PluginSet};
+pub use pod_security::enforced_violations;
 pub use pod_security::metrics::initialize as initialize_metrics;
-pub use pod_security::{enforced_violations, has_repeatable_annotations};
 #[cfg(test)]
 pub use quota::initial_status;
 pub use state::AdmissionState;

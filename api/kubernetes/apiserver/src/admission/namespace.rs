@@ -1,7 +1,7 @@
 //! Plugins about the namespace of an object: NamespaceAutoProvision, NamespaceLifecycle and NamespaceExists.
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::Attributes;
 use crate::json_scan;

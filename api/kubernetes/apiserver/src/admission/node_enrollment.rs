@@ -2,10 +2,10 @@
 //!
 //! It runs after all other checks, because it writes. Each write is harmless if the request fails after it.
 
-use kelson_objects::certificates::CertificateSigningRequest;
-use kelson_objects::{List, Object};
+use kelson_objects::tree::certificates::CertificateSigningRequest;
+use kelson_objects::tree::{List, Object};
+use kelson_tree::Value;
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::attributes::{Attributes, Operation};
 use super::signing;
@@ -111,7 +111,7 @@ async fn enroll(attributes: &Attributes<'_>, request: &Value) -> ApiResult<()> {
 async fn write(cluster: &ClusterState, node: &str, record: &Enrollment) -> ApiResult<()> {
     let secrets = &cluster.core.secrets.storage.resource;
     let name = Enrollment::secret_name(node);
-    let mut secret = record.to_secret(node);
+    let mut secret = record.secret(node);
     system_fields::fill(secrets, NAMESPACE, &mut secret)?;
     if cluster.write_new(secrets, secrets.key(NAMESPACE, &name).into(), &secret).await?.is_some() {
         return Ok(());

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use kelson_common::cidr;
-use kelson_objects::Object;
-use kelson_objects::core::Node;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::Node;
+use kelson_tree::Value;
 
 use super::Attributes;
 use crate::auth::enrollment::JOINING_GROUP;
@@ -131,7 +131,7 @@ fn annotated(node: &Value, name: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use kelson_objects::Object;
-use kelson_objects::authentication::TokenRequest;
-use kelson_objects::certificates::CertificateSigningRequest;
-use kelson_objects::core::{Node, Pod};
-use kelson_objects::resource::ResourceSlice;
-use kelson_schema::features::{self, Feature};
-use kelson_schema::versions;
-use serde_json::Value;
+use kelson_kinds::features::{self, Feature};
+use kelson_kinds::versions;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::authentication::TokenRequest;
+use kelson_objects::tree::certificates::CertificateSigningRequest;
+use kelson_objects::tree::core::{Node, Pod};
+use kelson_objects::tree::resource::ResourceSlice;
+use kelson_tree::Value;
 
 use super::{Attributes, Operation, token_audiences};
 use crate::auth::enrollment;
@@ -80,17 +80,6 @@ pub fn check(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
         _ => Ok(()),
     };
     answer.or_else(refuse)
-}
-
-/// Whether [`check`] reads no more than the attributes, the node of a pod or slice, a status, and changes of labels.
-pub fn needs_only_outline(attributes: &Attributes<'_>) -> bool {
-    let resource = attributes.resource();
-    match (attributes.operation, attributes.subresource) {
-        (Operation::Delete, _) => true,
-        (Operation::Update, Some(Subresource::Status)) => resource.is("", "pods") || resource.group == "apps",
-        (Operation::Update, None) => resource.is("coordination.k8s.io", "leases"),
-        _ => resource.is("", "events"),
-    }
 }
 
 /// `Err` says why a write is refused.

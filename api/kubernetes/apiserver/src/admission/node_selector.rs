@@ -1,10 +1,10 @@
 //! PodNodeSelector: an annotation of a namespace, or the configuration, keeps pods on certain nodes.
 
-use serde_json::{Map, Value};
+use kelson_kinds::validate::format;
+use kelson_tree::{Map, Value};
 
 use super::Attributes;
 use crate::status::{ApiResult, StatusError};
-use crate::validate::format;
 
 const ANNOTATION: &str = "scheduler.alpha.kubernetes.io/node-selector";
 
@@ -31,7 +31,7 @@ pub fn check(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
 }
 
 /// The selector of the namespace, if that of the pod agrees with it.
-fn of_namespace(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map<String, Value>> {
+fn of_namespace(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map> {
     let configured =
         |name: &str| attributes.request.admission.settings.node_selectors.get(name).map_or("", String::as_str);
     let annotation = attributes.namespace_annotation(ANNOTATION);
@@ -51,7 +51,7 @@ fn of_namespace(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<Map<Strin
 }
 
 /// Reads `a=1,b=2`.
-fn parse(selector: &str) -> Result<Map<String, Value>, String> {
+fn parse(selector: &str) -> Result<Map, String> {
     let label = |pair: &str| {
         let parts: Vec<&str> = pair.split('=').collect();
         let &[name, value] = parts.as_slice() else { return Err(format!("invalid selector: [{}]", parts.join(" "))) };

@@ -3,19 +3,20 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use kelson_objects::Object;
-use kelson_objects::core::{Binding, Node, Pod, ResourceRequirements};
-use kelson_objects::meta::ObjectMeta;
-use kelson_wire::kube::quota::{ResourceList, pod_requests, resource_list};
-use serde_json::{Value, json};
+use kelson_kinds::validate::read::list;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::{Binding, Node, Pod, ResourceRequirements};
+use kelson_objects::tree::meta::ObjectMeta;
+use kelson_tree::{Value, json};
+use kelson_wire::kube::quota::{ResourceList, pod_requests};
 
 use super::Attributes;
+use super::amounts::{counted, resource_list};
 use crate::cluster::ClusterState;
 use crate::json_scan;
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
-use crate::validate::read::list;
 
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 /// Labels of a node that its pods get, in the order of names.
@@ -140,7 +141,7 @@ pub fn check_resize(attributes: &Attributes<'_>, pod: &Value) -> ApiResult<()> {
         return Err(attributes.forbidden(pod, why).with_cause("UnsupportedPlatform", "", ""));
     }
     // Only the new size counts, not what the containers have at the moment.
-    let wanted = pod_requests(&json!({"spec": spec}));
+    let wanted = pod_requests(&counted(&json!({"spec": spec})));
     let allocatable = resource_list(Some(node.status().allocatable().json()));
     let mut why = String::new();
     for (name, in_millis) in [("cpu", true), ("memory", false)] {

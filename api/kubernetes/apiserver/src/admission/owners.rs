@@ -3,11 +3,11 @@
 
 use std::collections::HashSet;
 
-use kelson_objects::Object;
-use kelson_objects::documents::PartialObjectMetadata;
-use kelson_objects::meta::OwnerReference;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::PartialObjectMetadata;
+use kelson_objects::tree::meta::OwnerReference;
+use kelson_tree::Value;
 use kelson_wire::kube::GroupVersion;
-use serde_json::Value;
 
 use super::Attributes;
 use crate::auth::{Decision, ResourceAttributes};

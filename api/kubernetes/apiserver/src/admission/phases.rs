@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Instant;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
-use super::chain::{Action, Cached, Phase, Steps};
+use super::chain::{Action, Phase, Steps};
 use super::metrics::Stage;
 use super::{Attributes, Operation, connect_options, dynamic, namespace};
 use crate::cluster::system_fields;
@@ -18,22 +18,22 @@ use crate::status::ApiResult;
 pub fn is_configured_by(request: &ApiRequest<'_>) -> bool {
     let core = &request.cluster.core;
     let written = &request.target.served.storage;
-    let read = Cached::all(core).map(|(_, served)| served);
+    let read = [
+        &core.ingress_classes,
+        &core.limit_ranges,
+        &core.namespaces,
+        &core.priority_classes,
+        &core.resource_quotas,
+        &core.runtime_classes,
+        &core.service_accounts,
+        &core.storage_classes,
+    ];
     read.into_iter().chain(&core.admission).any(|served| Arc::ptr_eq(&served.storage, written))
 }
 
 /// Whether a webhook or a policy may want to see this operation on the resource of a request.
 pub fn has_hooks(request: &ApiRequest<'_>, operation: Operation) -> bool {
     dynamic::is_concerned(&Attributes::new(request, operation, false))
-}
-
-/// Whether the validating phase has hooks. Only a creation has them without the tree of `managedFields`.
-pub(super) fn validates_with_hooks(attributes: &Attributes<'_>) -> bool {
-    (!attributes.is_partial || attributes.operation == Operation::Create) && dynamic::is_concerned(attributes)
-}
-
-fn runs_hooks(attributes: &Attributes<'_>) -> bool {
-    !attributes.is_partial && !dynamic::is_idle(attributes.request)
 }
 
 /// Runs steps until one refuses. A step that changes a borrowed object gets a copy.
@@ -88,8 +88,8 @@ pub async fn mutate(attributes: &mut Attributes<'_>, object: &mut Value) -> ApiR
 
 async fn run_mutating(attributes: &mut Attributes<'_>, object: &mut Cow<'_, Value>) -> ApiResult<()> {
     let steps = Steps::of(attributes);
-    let has_hooks = runs_hooks(attributes);
-    if has_hooks || steps.read(Cached::Namespaces) || validates_with_hooks(attributes) {
+    let has_hooks = !dynamic::is_idle(attributes.request);
+    if has_hooks || steps.read_namespace() {
         namespace::load(attributes).await?;
     }
 

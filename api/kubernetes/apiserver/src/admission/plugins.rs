@@ -1,6 +1,6 @@
 //! The admission plugins by their names in kube-apiserver, and which of them run.
 
-use kelson_schema::features::{FeatureGates, Gate};
+use kelson_kinds::features::{FeatureGates, Gate};
 
 /// Every plugin of kube-apiserver, in the order in which they run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
@@ -84,7 +84,7 @@ const DEFAULT: [Plugin; 27] = [
 impl Plugin {
     /// The plugin with this name.
     pub fn parse(name: &str) -> Option<Plugin> {
-        serde_json::from_value(name.into()).ok()
+        kelson_tree::from_value(name.into()).ok()
     }
 }
 

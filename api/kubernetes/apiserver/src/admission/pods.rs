@@ -3,9 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use kelson_objects::Object;
-use kelson_objects::core::{Pod, Toleration};
-use serde_json::{Value, json};
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::{Pod, Toleration};
+use kelson_tree::{Value, json};
 
 use super::Attributes;
 use crate::status::ApiResult;

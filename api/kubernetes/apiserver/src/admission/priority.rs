@@ -1,9 +1,10 @@
 //! Priority: the priority of a pod or of a pod group comes from its PriorityClass.
 
-use kelson_objects::scheduling::PriorityClass;
-use kelson_objects::{Object, json_object};
-use kelson_schema::features::{Gate, enabled};
-use serde_json::Value;
+use kelson_kinds::features::{Gate, enabled};
+use kelson_objects::json_object;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::scheduling::PriorityClass;
+use kelson_tree::Value;
 
 use super::state::priority_classes::PriorityClasses;
 use super::{Attributes, Operation};
@@ -13,12 +14,12 @@ use crate::status::ApiResult;
 const PREEMPT: &str = "PreemptLowerPriority";
 
 /// A Pod or a PodGroup.
-#[json_object]
+#[json_object(tree)]
 struct Prioritized {
     spec: PrioritizedSpec,
 }
 
-#[json_object]
+#[json_object(tree)]
 struct PrioritizedSpec {
     priority_class_name: String,
     priority: Option<i64>,

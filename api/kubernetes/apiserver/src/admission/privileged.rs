@@ -1,6 +1,6 @@
 //! The refusal of privileged containers (`--allow-privileged=false`). kube-apiserver reports it as a validation error.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::Attributes;
 use super::pod_security::template_pointer;

@@ -1,8 +1,8 @@
 //! StorageObjectInUseProtection and PodGroupProtection: an object stays while it is used.
 
-use kelson_objects::Object;
-use kelson_objects::documents::PartialObjectMetadata;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::PartialObjectMetadata;
+use kelson_tree::Value;
 
 use super::Attributes;
 use crate::status::ApiResult;

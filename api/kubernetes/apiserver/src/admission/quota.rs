@@ -4,10 +4,11 @@
 //! servers cannot exceed a quota together. The quota controller corrects `status.used` after deletions and failed
 //! creations.
 
+use kelson_tree::Value;
 use kelson_wire::kube::amount::Amount;
-use kelson_wire::kube::quota::{self, Counted, ResourceList, resource_list};
-use serde_json::Value;
+use kelson_wire::kube::quota::{self, Counted, ResourceList};
 
+use super::amounts::{counted, resource_list};
 use super::usage::Meter;
 use super::{Attributes, Guarded, Operation, limited_resources, write_own};
 use crate::cluster::CurrentObject;
@@ -53,7 +54,11 @@ fn keeps_usage(attributes: &Attributes<'_>, object: &Value) -> bool {
         let fields = ["allocatedResources", "currentVolumeAttributesClassName", "modifyVolumeStatus"];
         return fields.into_iter().all(|field| old["status"][field] == object["status"][field]);
     }
-    attributes.is("", "pods") && quota::is_terminating(old) == quota::is_terminating(object)
+    attributes.is("", "pods") && {
+        let deadline = |pod| Value::pointer(pod, "/spec/activeDeadlineSeconds");
+        let is_terminating = |pod| quota::is_terminating(&counted(pod));
+        deadline(old) == deadline(object) || is_terminating(old) == is_terminating(object)
+    }
 }
 
 /// Charges the quotas of the namespace, unless the plugin [`is_idle`].
@@ -75,7 +80,7 @@ pub async fn charge(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()
     for entry in quotas.entries(&attributes.namespace) {
         // The cache may be behind the last charge.
         let Some(stored) = cluster.store.get(entry.key.clone()).await?.object else { continue };
-        let current = CurrentObject::parse(&quotas.resource, stored)?;
+        let current = CurrentObject::parse(cluster, &quotas.resource, stored)?;
         if let Some(used) = new_usage(attributes, object, &current.value)? {
             charges.push((current, used));
         }
@@ -107,7 +112,7 @@ async fn store(
             Guarded::Refused(_) if retries < MAX_RETRIES => retries += 1,
             Guarded::Refused(refusal) => return Err(refusal),
             Guarded::Changed(Some(now)) => {
-                current = CurrentObject::parse(resource, now)?;
+                current = CurrentObject::parse(attributes.request.cluster, resource, now)?;
                 match new_usage(attributes, object, &current.value)? {
                     Some(now) => used = now,
                     None => return Ok(()),
@@ -125,15 +130,15 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
     let plural = resource.plural.as_str();
     let hard = resource_list(quota.pointer("/status/hard"));
     let mut used = resource_list(quota.pointer("/status/used"));
-    let counted = Counted::of(group, plural);
+    let (plain, plain_quota) = (counted(object), counted(quota));
     let meter = Meter::new(attributes);
     let limited: Vec<String> = hard.keys().filter(|name| meter.is_limited_by(name)).cloned().collect();
-    if limited.is_empty() || !quota::is_in_scope(group, plural, object, quota) {
+    if limited.is_empty() || !quota::is_in_scope(group, plural, &plain, &plain_quota) {
         return Ok(None);
     }
     let name = quota["metadata"]["name"].as_str().unwrap_or_default();
-    if counted == Counted::Pods
-        && let Some(missing) = quota::missing_requests(object, &limited)
+    if Counted::of(group, plural) == Counted::Pods
+        && let Some(missing) = quota::missing_requests(&plain, &limited)
     {
         return Err(attributes.forbidden(object, format!("failed quota: {name}: {missing}")));
     }
@@ -141,15 +146,15 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
         let why = format!("status unknown for quota: {name}, resources: {}", limited.join(","));
         return Err(attributes.forbidden(object, why));
     }
-    let mut delta = meter.usage(object);
+    let mut delta = meter.usage(&plain);
     let negative = delta.iter().filter(|(_, amount)| amount.is_negative()).map(|(name, _)| name.clone());
     let negative: Vec<String> = negative.collect();
     if !negative.is_empty() {
         let why = format!("quota usage is negative for resource(s): {}", negative.join(","));
         return Err(attributes.forbidden(object, why));
     }
-    if let Some(old) = attributes.old.filter(|old| quota::is_in_scope(group, plural, old, quota)) {
-        let before = meter.usage(old);
+    if let Some(old) = attributes.old.map(counted).filter(|old| quota::is_in_scope(group, plural, old, &plain_quota)) {
+        let before = meter.usage(&old);
         for (name, amount) in &mut delta {
             let less = before.get(name).map_or(*amount, |before| *amount - *before);
             *amount = if less.is_negative() { Amount::count(0) } else { less };
@@ -181,7 +186,7 @@ fn new_usage(attributes: &Attributes<'_>, object: &Value, quota: &Value) -> ApiR
 /// The status that a quota needs before anything can be charged, for tests without a quota controller.
 #[cfg(test)]
 pub fn initial_status(quota: &Value) -> Value {
-    use serde_json::json;
+    use kelson_tree::json;
 
     let hard = quota["spec"]["hard"].clone();
     let used = hard.as_object().into_iter().flatten().map(|(name, _)| (name.clone(), json!("0")));

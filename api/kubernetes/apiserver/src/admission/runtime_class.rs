@@ -1,11 +1,11 @@
 //! RuntimeClass: overhead and scheduling of pods that name a runtime.
 
-use kelson_objects::core::Pod;
-use kelson_objects::node::RuntimeClass;
-use kelson_objects::{Map, Object};
-use kelson_wire::kube::quota::resource_list;
-use serde_json::Value;
+use kelson_objects::tree::core::Pod;
+use kelson_objects::tree::node::RuntimeClass;
+use kelson_objects::tree::{Map, Object};
+use kelson_tree::Value;
 
+use super::amounts::resource_list;
 use super::{Attributes, tolerations};
 use crate::status::{ApiResult, StatusError};
 

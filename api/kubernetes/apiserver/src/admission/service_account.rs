@@ -1,11 +1,13 @@
 //! ServiceAccount: pods run as an account that exists, with its token and its image pull secrets.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
-use kelson_objects::core::{Container, Pod, PodSpec};
-use kelson_objects::{List, Object, json_view};
+use kelson_objects::json_view;
+use kelson_objects::tree::core::{Container, Pod, PodSpec};
+use kelson_objects::tree::{List, Object};
+use kelson_tree::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::{Attributes, Operation};
 use crate::auth::node::refers_to_anything;
@@ -169,13 +171,19 @@ fn mount_token(spec: &mut PodSpec) {
 }
 
 fn token_volume(name: &str) -> Value {
-    json!({"name": name, "projected": {"defaultMode": 420, "sources": [
+    // All pods share it, and with it what decoding and encoding remember.
+    static SOURCE: LazyLock<Value> = LazyLock::new(token_source);
+    json!({"name": name, "projected": *SOURCE})
+}
+
+fn token_source() -> Value {
+    json!({"defaultMode": 420, "sources": [
         {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
         {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [
             {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}},
         ]}},
-    ]}})
+    ]})
 }
 
 /// Refuses secrets that the account does not list, if it asks for that. A subresource adds only ephemeral containers.

@@ -1,9 +1,9 @@
 //! Warns a client that creates something which simulated nodes do not carry out. Helm and kubectl print the warnings,
 //! and show neither the conditions nor the Events of a pod.
 
-use kelson_objects::Object;
-use kelson_objects::core::Pod;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::Pod;
+use kelson_tree::Value;
 
 use super::Attributes;
 use super::chain::Resources;

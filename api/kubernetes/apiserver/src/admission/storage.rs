@@ -2,14 +2,14 @@
 
 use std::cmp::Reverse;
 
-use kelson_objects::Object;
-use kelson_objects::core::PersistentVolumeClaim;
-use kelson_objects::documents::PartialObjectMetadata;
-use kelson_objects::meta::ObjectMeta;
-use kelson_objects::networking::Ingress;
-use kelson_objects::storage::StorageClass;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::PartialObjectMetadata;
+use kelson_objects::tree::core::PersistentVolumeClaim;
+use kelson_objects::tree::meta::ObjectMeta;
+use kelson_objects::tree::networking::Ingress;
+use kelson_objects::tree::storage::StorageClass;
+use kelson_tree::Value;
 use kelson_wire::kube::amount::Amount;
-use serde_json::Value;
 
 use super::Attributes;
 use crate::registry::Storage;

@@ -1,17 +1,14 @@
 //! The plugins in the order in which they run, each with what it handles and what it reads.
 //!
-//! A new plugin needs only a row `Step::of(plugin, action)`. Each further declaration lets more requests pass it, or
-//! take a fast path; [`Step`] has their meanings.
+//! A new plugin needs only a row `Step::of(plugin, action)`. Each further declaration lets more requests pass it;
+//! [`Step`] has their meanings.
 
 use super::chain::Action::{Change, ChangeAsync, Check, CheckAsync};
-use super::chain::Cached::{
-    IngressClasses, LimitRanges, Namespaces, PriorityClasses, RuntimeClasses, ServiceAccounts, StorageClasses,
-};
 use super::chain::{Resources, Step, Table};
 use super::{
     Operation, Plugin, configured, dynamic, external_ips, images, limits, namespace, node_enrollment, node_identity,
-    node_restriction, node_selector, nodes, owners, phases, pod_security, pods, priority, privileged, protection,
-    quota, runtime_class, service_account, signing, simulation, storage, toleration_restriction,
+    node_restriction, node_selector, nodes, owners, pod_security, pods, priority, privileged, protection, quota,
+    runtime_class, service_account, signing, simulation, storage, toleration_restriction,
 };
 use crate::auth::enrollment;
 use crate::auth::node::node_of;
@@ -62,47 +59,41 @@ fn mutating(cluster: &ClusterState) -> Vec<Step> {
         Step::of(Plugin::NamespaceAutoProvision, provision)
             .on(CREATE, ALL)
             .under(ANY)
-            .reads(&[Namespaces])
+            .reads_namespace()
             .idle_if(|attributes| attributes.dry_run || !namespace::is_missing(attributes)),
         Step::of(Plugin::NamespaceLifecycle, Check(namespace::refuse_content))
             .on(CREATE, ALL)
             .under(ANY)
-            .reads(&[Namespaces])
+            .reads_namespace()
             .idle_if(namespace::takes_content),
         // From 1.37, objects that have outlived their namespace can be updated.
         Step::of(Plugin::NamespaceLifecycle, Check(|attributes, _| Err(namespace::not_found(attributes))))
             .only_if(cluster.config.features.emulated_minor() < 37)
             .on(UPDATE, ALL)
             .under(ANY)
-            .reads(&[Namespaces])
+            .reads_namespace()
             .idle_if(|attributes| !namespace::is_missing(attributes)),
         Step::of(Plugin::NamespaceLifecycle, Check(namespace::check_deletion)).on(DELETE, NAMESPACES),
-        Step::of(Plugin::LimitRanger, Change(limits::set_defaults)).on(WRITE, PODS).under(SIZE).reads(&[LimitRanges]),
-        Step::of(Plugin::ServiceAccount, add_account).on(CREATE, PODS).reads(&[ServiceAccounts]),
+        Step::of(Plugin::LimitRanger, Change(limits::set_defaults)).on(WRITE, PODS).under(SIZE),
+        Step::of(Plugin::ServiceAccount, add_account).on(CREATE, PODS),
         Step::of(Plugin::NodeRestriction, Check(node_restriction::check))
-            .reads_outline_if(node_restriction::needs_only_outline)
             .idle_if(|attributes| node_of(attributes.request.user).is_none()),
-        Step::of(Plugin::TaintNodesByCondition, Change(nodes::taint)).on(CREATE, NODES).reads(&[]),
-        Step::of(Plugin::AlwaysPullImages, Change(images::admit)).on(WRITE, PODS).reads(&[]),
-        Step::of(Plugin::PodNodeSelector, Change(node_selector::admit)).on(CREATE, PODS).reads(&[Namespaces]),
-        Step::of(Plugin::Priority, Change(priority::admit)).on(WRITE, PODS).reads(&[PriorityClasses]),
-        Step::of(Plugin::Priority, Change(priority::admit)).on(CREATE, POD_GROUPS).reads(&[PriorityClasses]),
-        Step::of(Plugin::DefaultTolerationSeconds, Change(pods::tolerate_lost_node)).on(WRITE, PODS).reads(&[]),
+        Step::of(Plugin::TaintNodesByCondition, Change(nodes::taint)).on(CREATE, NODES),
+        Step::of(Plugin::AlwaysPullImages, Change(images::admit)).on(WRITE, PODS),
+        Step::of(Plugin::PodNodeSelector, Change(node_selector::admit)).on(CREATE, PODS).reads_namespace(),
+        Step::of(Plugin::Priority, Change(priority::admit)).on(WRITE, PODS),
+        Step::of(Plugin::Priority, Change(priority::admit)).on(CREATE, POD_GROUPS),
+        Step::of(Plugin::DefaultTolerationSeconds, Change(pods::tolerate_lost_node)).on(WRITE, PODS),
         Step::of(Plugin::PodTolerationRestriction, Change(toleration_restriction::admit))
             .on(WRITE, PODS)
-            .reads(&[Namespaces]),
-        Step::of(Plugin::ExtendedResourceToleration, Change(pods::tolerate_resources)).on(WRITE, PODS).reads(&[]),
-        Step::of(Plugin::DefaultStorageClass, Change(storage::set_storage_class))
-            .on(CREATE, CLAIMS)
-            .reads(&[StorageClasses]),
-        Step::of(Plugin::StorageObjectInUseProtection, Change(protection::protect)).on(CREATE, PROTECTED).reads(&[]),
-        Step::of(Plugin::PodGroupProtection, Change(protection::protect)).on(CREATE, POD_GROUPS).reads(&[]),
-        Step::of(Plugin::RuntimeClass, add_runtime).on(CREATE, PODS).reads(&[RuntimeClasses]),
-        Step::of(Plugin::DefaultIngressClass, Change(storage::set_ingress_class))
-            .on(CREATE, INGRESSES)
-            .reads(&[IngressClasses]),
-        // It reads a Node only for a pod that names one, and no such pod is copied.
-        Step::of(Plugin::PodTopologyLabels, Change(nodes::label_pod)).on(CREATE, PODS).reads(&[]),
+            .reads_namespace(),
+        Step::of(Plugin::ExtendedResourceToleration, Change(pods::tolerate_resources)).on(WRITE, PODS),
+        Step::of(Plugin::DefaultStorageClass, Change(storage::set_storage_class)).on(CREATE, CLAIMS),
+        Step::of(Plugin::StorageObjectInUseProtection, Change(protection::protect)).on(CREATE, PROTECTED),
+        Step::of(Plugin::PodGroupProtection, Change(protection::protect)).on(CREATE, POD_GROUPS),
+        Step::of(Plugin::RuntimeClass, add_runtime).on(CREATE, PODS),
+        Step::of(Plugin::DefaultIngressClass, Change(storage::set_ingress_class)).on(CREATE, INGRESSES),
+        Step::of(Plugin::PodTopologyLabels, Change(nodes::label_pod)).on(CREATE, PODS),
         Step::of(Plugin::PodTopologyLabels, Change(nodes::label_binding)).on(CREATE, PODS).under(&[Some(Binding)]),
     ]
 }
@@ -119,85 +110,57 @@ fn validating(cluster: &ClusterState) -> Vec<Step> {
         Step::of(Plugin::NamespaceExists, Check(|attributes, _| Err(namespace::not_found(attributes))))
             .on(WRITE_OR_DELETE, ALL)
             .under(ANY)
-            .reads(&[Namespaces])
+            .reads_namespace()
             .idle_if(|attributes| !namespace::is_missing(attributes)),
-        Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, PODS).under(CONTAINERS).reads(&[]),
-        Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, pod_security::WORKLOADS).reads(&[]),
-        Step::of(Plugin::LimitPodHardAntiAffinityTopology, Check(pods::check_affinity)).on(WRITE, PODS).reads(&[]),
-        Step::of(Plugin::LimitRanger, Check(limits::check)).on(WRITE, PODS).under(SIZE).reads(&[LimitRanges]),
+        Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, PODS).under(CONTAINERS),
+        Step::when(!config.allows_privileged, Check(privileged::check)).on(WRITE, pod_security::WORKLOADS),
+        Step::of(Plugin::LimitPodHardAntiAffinityTopology, Check(pods::check_affinity)).on(WRITE, PODS),
+        Step::of(Plugin::LimitRanger, Check(limits::check)).on(WRITE, PODS).under(SIZE),
         Step::of(Plugin::ServiceAccount, check_account)
             .on(WRITE, PODS)
             .under(CONTAINERS)
-            .reads(&[ServiceAccounts])
             .idle_if(service_account::is_checked),
-        Step::of(Plugin::AlwaysPullImages, Check(images::check)).on(WRITE, PODS).reads(&[]),
-        Step::of(Plugin::ImagePolicyWebhook, check_images).on(WRITE, PODS).under(CONTAINERS).ignores_entries(),
+        Step::of(Plugin::AlwaysPullImages, Check(images::check)).on(WRITE, PODS),
+        Step::of(Plugin::ImagePolicyWebhook, check_images).on(WRITE, PODS).under(CONTAINERS),
         Step::of(Plugin::PodSecurity, Check(pod_security::check_pod))
             .on(WRITE, PODS)
             .under(&[None, Some(EphemeralContainers), Some(Resize)])
-            .reads(&[Namespaces]),
-        Step::of(Plugin::PodNodeSelector, Check(node_selector::check)).on(CREATE, PODS).reads(&[Namespaces]),
+            .reads_namespace(),
+        Step::of(Plugin::PodNodeSelector, Check(node_selector::check)).on(CREATE, PODS).reads_namespace(),
         Step::of(Plugin::PodTolerationRestriction, Check(toleration_restriction::check))
             .on(WRITE, PODS)
-            .reads(&[Namespaces]),
-        Step::of(Plugin::OwnerReferencesPermissionEnforcement, Check(owners::check))
-            .on(WRITE, ALL)
-            .under(STORED)
-            .reads_outline_if(|_| true),
-        Step::of(Plugin::RuntimeClass, check_runtime).on(CREATE, PODS).reads(&[RuntimeClasses]),
+            .reads_namespace(),
+        Step::of(Plugin::OwnerReferencesPermissionEnforcement, Check(owners::check)).on(WRITE, ALL).under(STORED),
+        Step::of(Plugin::RuntimeClass, check_runtime).on(CREATE, PODS),
         Step::of(Plugin::NodeDeclaredFeatureValidator, Check(nodes::check_features))
             .on(UPDATE, PODS)
-            .under(&[Some(Resize)])
-            .ignores_entries(),
-        Step::of(Plugin::PodResizeValidator, Check(nodes::check_resize))
-            .on(UPDATE, PODS)
-            .under(&[Some(Resize)])
-            .ignores_entries(),
-        Step::when(config.exclusive_nodes, Check(node_identity::check))
-            .on(WRITE, NODES_AND_REQUESTS)
-            .under(STORED)
-            .ignores_entries(),
+            .under(&[Some(Resize)]),
+        Step::of(Plugin::PodResizeValidator, Check(nodes::check_resize)).on(UPDATE, PODS).under(&[Some(Resize)]),
+        Step::when(config.exclusive_nodes, Check(node_identity::check)).on(WRITE, NODES_AND_REQUESTS).under(STORED),
         Step::of(Plugin::CertificateApproval, Check(signing::check_approval))
             .on(UPDATE, REQUESTS)
-            .under(&[Some(Approval)])
-            .ignores_entries(),
-        Step::of(Plugin::CertificateSigning, Check(signing::check_signing))
-            .on(UPDATE, REQUESTS)
-            .under(&[Some(Status)])
-            .ignores_entries(),
-        Step::of(Plugin::PodSecurity, Check(pod_security::check_namespace)).on(WRITE, NAMESPACES).ignores_entries(),
-        Step::of(Plugin::LimitRanger, Check(limits::check)).on(WRITE, CLAIMS).reads(&[LimitRanges]),
-        Step::of(Plugin::PersistentVolumeClaimResize, Check(storage::check_growth))
-            .on(UPDATE, CLAIMS)
-            .reads(&[StorageClasses]),
-        Step::of(Plugin::EventRateLimit, Check(configured::limit_events)).on(WRITE, EVENTS).ignores_entries(),
-        Step::of(Plugin::DenyServiceExternalIPs, Check(external_ips::check)).on(WRITE, SERVICES).reads(&[]),
-        Step::of(Plugin::CertificateSubjectRestriction, Check(signing::check_subject))
-            .on(CREATE, REQUESTS)
-            .ignores_entries(),
-        Step::of(Plugin::ClusterTrustBundleAttest, Check(signing::check_attestation))
-            .on(WRITE, BUNDLES)
-            .ignores_entries(),
-        Step::of(Plugin::Priority, Check(priority::check_class)).on(WRITE, PRIORITY_CLASSES).reads(&[PriorityClasses]),
+            .under(&[Some(Approval)]),
+        Step::of(Plugin::CertificateSigning, Check(signing::check_signing)).on(UPDATE, REQUESTS).under(&[Some(Status)]),
+        Step::of(Plugin::PodSecurity, Check(pod_security::check_namespace)).on(WRITE, NAMESPACES),
+        Step::of(Plugin::LimitRanger, Check(limits::check)).on(WRITE, CLAIMS),
+        Step::of(Plugin::PersistentVolumeClaimResize, Check(storage::check_growth)).on(UPDATE, CLAIMS),
+        Step::of(Plugin::EventRateLimit, Check(configured::limit_events)).on(WRITE, EVENTS),
+        Step::of(Plugin::DenyServiceExternalIPs, Check(external_ips::check)).on(WRITE, SERVICES),
+        Step::of(Plugin::CertificateSubjectRestriction, Check(signing::check_subject)).on(CREATE, REQUESTS),
+        Step::of(Plugin::ClusterTrustBundleAttest, Check(signing::check_attestation)).on(WRITE, BUNDLES),
+        Step::of(Plugin::Priority, Check(priority::check_class)).on(WRITE, PRIORITY_CLASSES),
         Step::of(Plugin::PodSecurity, Check(pod_security::check_workload))
             .on(WRITE, pod_security::WORKLOADS)
-            .reads(&[Namespaces]),
-        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_hook))
-            .on(CREATE, simulation::HOOKS)
-            .reads(&[]),
-        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_kwok))
-            .on(WRITE, simulation::KWOK)
-            .reads(&[]),
-        // Validating policies and webhooks. The mutating ones run between the first two phases, and the row is idle
+            .reads_namespace(),
+        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_hook)).on(CREATE, simulation::HOOKS),
+        Step::when(config.pods_through_kubelets, Check(simulation::warn_of_kwok)).on(WRITE, simulation::KWOK),
+        // Validating policies and webhooks. The mutating ones run between the first two and the row is idle
         // only if none of the four kinds has a rule for the request.
-        Step::when(true, run_hooks).idle_if(|attributes| !phases::validates_with_hooks(attributes)).reads_entries_if(
-            |attributes| attributes.operation != Operation::Create || dynamic::may_mutate(attributes),
-        ),
-        Step::of(Plugin::ResourceQuota, charge).on(WRITE, ALL).under(STORED).ignores_entries().idle_if(quota::is_idle),
+        Step::when(true, run_hooks).idle_if(|attributes| !dynamic::is_concerned(attributes)),
+        Step::of(Plugin::ResourceQuota, charge).on(WRITE, ALL).under(STORED).idle_if(quota::is_idle),
         Step::when(enrollment::is_enabled(cluster), enroll)
             .on(WRITE_OR_DELETE, NODES_AND_REQUESTS)
             .under(ANY)
-            .idle_if(|attributes| attributes.operation == Operation::Update && attributes.resource().is("", "nodes"))
-            .ignores_entries(),
+            .idle_if(|attributes| attributes.operation == Operation::Update && attributes.resource().is("", "nodes")),
     ]
 }

@@ -2,11 +2,11 @@
 //! the CSI drivers of its other volumes ask for.
 
 use kelson_generic::config_file::aggregate;
-use serde_json::Value;
+use kelson_kinds::validate::read::{list, text};
+use kelson_tree::Value;
 
 use crate::cluster::ClusterState;
 use crate::object::metadata_text;
-use crate::validate::read::{list, text};
 
 /// Volume types of Kubernetes itself, with the CSI drivers that serve them.
 const MIGRATED: [(&str, &str); 7] = [

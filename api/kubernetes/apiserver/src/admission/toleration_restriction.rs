@@ -1,9 +1,10 @@
 //! PodTolerationRestriction: annotations of a namespace give its pods tolerations, and limit their own ones.
 
+use kelson_tree::{Value, json};
 use kelson_wire::kube::quota;
-use serde_json::{Map, Value, json};
 
 use super::Attributes;
+use super::amounts::counted;
 use super::tolerations::{self, Tolerated};
 use crate::registry::strategy;
 use crate::status::{ApiResult, StatusError};
@@ -12,7 +13,11 @@ const DEFAULTS: &str = "scheduler.alpha.kubernetes.io/defaultTolerations";
 const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
 
 /// The tolerations in an annotation of the namespace, or without it the configured ones.
-fn annotated(attributes: &Attributes<'_>, name: &str, configured: &[Map<String, Value>]) -> ApiResult<Vec<Value>> {
+fn annotated(
+    attributes: &Attributes<'_>,
+    name: &str,
+    configured: &[serde_json::Map<String, serde_json::Value>],
+) -> ApiResult<Vec<Value>> {
     let text = attributes
         .namespace_annotation(name)
         .or_else(|| (!configured.is_empty()).then(|| json!(configured).to_string()));
@@ -35,12 +40,12 @@ pub fn admit(attributes: &Attributes<'_>, pod: &mut Value) -> ApiResult<()> {
         Some(_) => Vec::new(),
         None => annotated(attributes, DEFAULTS, &attributes.request.admission.settings.tolerations.default)?,
     };
-    if !quota::is_best_effort(pod) {
+    if !quota::is_best_effort(&counted(pod)) {
         added.push(json!({"key": "node.kubernetes.io/memory-pressure", "operator": "Exists", "effect": "NoSchedule"}));
     }
     let merged = (!added.is_empty()).then(|| tolerations::merge(tolerations::of(pod), &added));
     if let (Some(merged), Some(spec)) = (merged, pod.get_mut("spec").and_then(Value::as_object_mut)) {
-        spec.insert("tolerations".into(), Value::Array(merged));
+        spec.insert("tolerations".into(), Value::Array(merged.into()));
     }
     check(attributes, pod)
 }

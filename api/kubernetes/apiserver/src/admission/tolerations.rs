@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 /// The taints that a toleration is for, whatever its duration.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -76,7 +76,7 @@ pub fn merge(first: &[Value], second: &[Value]) -> Vec<Value> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

@@ -1,12 +1,13 @@
 //! What the objects of a request count against quotas. For a ResourceClaim, that depends on other objects.
 
-use kelson_schema::features::{self, Gate};
+use kelson_kinds::features::{self, Gate};
 use kelson_wire::kube::Gvr;
 use kelson_wire::kube::extended_quota::{self, ExtendedResources};
 use kelson_wire::kube::quota::{self, Counted, ResourceList};
 use serde_json::Value;
 
 use super::Attributes;
+use super::amounts::counted;
 
 /// Measures objects of the resource of a request.
 pub struct Meter<'a> {
@@ -22,7 +23,7 @@ impl<'a> Meter<'a> {
             let Gvr { group, version, resource, .. } = Gvr::DEVICE_CLASSES;
             let catalog = attributes.request.cluster.catalog.load();
             let classes = catalog.find(group, version, resource).map(|served| served.storage.objects(""));
-            ExtendedResources::new(&classes.unwrap_or_default())
+            ExtendedResources::new(&classes.iter().flatten().map(counted).collect::<Vec<_>>())
         });
         Meter { attributes, extended }
     }
@@ -34,7 +35,7 @@ impl<'a> Meter<'a> {
             || self.extended.as_ref().is_some_and(|extended| extended.contains(name))
     }
 
-    /// What one object uses.
+    /// What one object uses. It is the result of [`counted`].
     pub fn usage(&self, object: &Value) -> ResourceList {
         let resource = self.attributes.resource();
         let mut usage = quota::usage(&resource.group, &resource.plural, object);
@@ -51,7 +52,7 @@ impl<'a> Meter<'a> {
         // A namespace can have thousands of claims, so only those that mention the pod are parsed.
         let mut entries = request.target.served.storage.entries(namespace);
         entries.retain(|entry| memchr::memmem::find(&entry.object_bytes(), owner.uid().as_bytes()).is_some());
-        let claims: Vec<Value> = entries.iter().filter_map(|entry| entry.parse()).collect();
-        Some(extended_quota::charged_to_pod(claim, &pod, &claims))
+        let claims: Vec<Value> = entries.iter().filter_map(|entry| Some(counted(&entry.parse()?))).collect();
+        Some(extended_quota::charged_to_pod(claim, &counted(&pod), &claims))
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::resources::DiscoveredResource;
 use crate::object::{list_at, text_at};

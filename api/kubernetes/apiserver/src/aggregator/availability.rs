@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use http::Request;
 use http::request::Builder;
+use kelson_tree::Value;
 use kelson_wire::kube::full;
 use kelson_wire::url::format_url;
-use serde_json::Value;
 
 use super::api::RemoteDocument;
 use super::resources::{self, DiscoveredResource};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, HOST, HeaderMap, HeaderName, HeaderValue, LOCATION};
 use http::{Response, StatusCode};
 use http_body_util::BodyExt;
-use kelson_schema::features::{self, Feature};
+use kelson_kinds::features::{self, Feature};
 use kelson_wire::kube::{Body, full};
 use kelson_wire::url::Escaped;
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::{Request, StatusCode, header};
+use kelson_tree::{Map, Value};
 use kelson_wire::kube::full;
 use kelson_wire::url::format_url;
-use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 
 use super::AggregatedApi;
@@ -72,7 +72,7 @@ fn select(mut document: Value, api: &AggregatedApi) -> Content {
     while let Some(name) = waiting.pop_first() {
         if let Some(schema) = definitions.remove(&name) {
             collect_references(&schema, &mut waiting);
-            schemas.insert(name, schema);
+            schemas.insert(name.into(), schema);
         }
     }
     Content { paths, schemas }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, BoxError, Transport};
 use kelson_wire::url::format_url;
-use serde_json::{Value, json};
 
 use super::priorities;
 use crate::cache::Entry;

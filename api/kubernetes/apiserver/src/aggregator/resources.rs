@@ -3,9 +3,9 @@
 //! They become a part of the document that all clients read, so only known fields of the right types are taken.
 
 use kelson_objects::json_view;
+use kelson_tree::Value;
 use kelson_wire::kube::meta::null_default;
 use serde::Serialize;
-use serde_json::Value;
 
 #[json_view]
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -100,7 +100,7 @@ pub(super) fn of_list(resources: &Value, group: &str, version: &str) -> Option<V
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

@@ -4,9 +4,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::Method;
+use kelson_tree::{Map, Value, json};
 use kelson_wire::kube::BoxError;
 use rustls_pki_types::CertificateDer;
-use serde_json::{Map, Value, json};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::registration::send;
@@ -60,7 +60,7 @@ pub(super) async fn run(gateway: Weak<ServerState>) {
 
 /// Writes new settings once. After that only a missing ConfigMap or CA of proxies is restored, so that servers with
 /// different settings do not overwrite each other without end.
-async fn publish(state: Arc<ServerState>, maps: &Storage, published: &mut Map<String, Value>) -> Result<(), BoxError> {
+async fn publish(state: Arc<ServerState>, maps: &Storage, published: &mut Map) -> Result<(), BoxError> {
     let own = settings(&state);
     if own.is_empty() {
         return Ok(());
@@ -88,7 +88,7 @@ async fn publish(state: Arc<ServerState>, maps: &Storage, published: &mut Map<St
 }
 
 /// The entries that describe this server.
-fn settings(state: &ServerState) -> Map<String, Value> {
+fn settings(state: &ServerState) -> Map {
     let mut data = Map::new();
     let clients = state.cluster.credentials.client_ca();
     if !clients.is_empty() {
@@ -104,19 +104,19 @@ fn settings(state: &ServerState) -> Map<String, Value> {
             ("extra-headers-prefix", &proxies.extra_header_prefixes),
         ] {
             // Lists are JSON in a string.
-            data.insert(format!("requestheader-{name}"), json!(list).to_string().into());
+            data.insert(format!("requestheader-{name}").into(), json!(list).to_string().into());
         }
     }
     data
 }
 
-fn certificates(data: &Map<String, Value>, key: &str) -> Vec<CertificateDer<'static>> {
+fn certificates(data: &Map, key: &str) -> Vec<CertificateDer<'static>> {
     bundle::certificates(data.get(key).and_then(Value::as_str).unwrap_or_default())
 }
 
 /// The stored entries, overwritten with those of this server. Stored CAs stay until they expire, because other servers
 /// of the cluster may use them. A CA of clients does not stay among those of proxies: its users could act as proxies.
-fn merge(stored: &Map<String, Value>, own: &Map<String, Value>) -> Map<String, Value> {
+fn merge(stored: &Map, own: &Map) -> Map {
     let mut merged = stored.clone();
     merged.extend(own.clone());
     let now = chrono::Utc::now().timestamp();

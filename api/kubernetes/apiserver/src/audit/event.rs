@@ -4,9 +4,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::SystemTime;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
+use kelson_tree::{Map, Value, json};
 use kelson_wire::kube::timestamp;
 use serde::Serialize;
-use serde_json::{Map, Value, json};
 
 use super::level::{AuditLevel, AuditStage};
 use super::policy::Rule;
@@ -39,7 +39,7 @@ pub fn identify(headers: &mut HeaderMap) -> HeaderValue {
 #[serde(rename_all = "camelCase")]
 struct Event<'a> {
     #[serde(flatten)]
-    shared: &'a Map<String, Value>,
+    shared: &'a Map,
     stage: &'a str,
     stage_timestamp: String,
 }
@@ -50,7 +50,7 @@ pub struct AuditRecord {
     rule: Rule,
     received: SystemTime,
     /// The members that all events share.
-    event: Map<String, Value>,
+    event: Map,
 }
 
 impl AuditRecord {

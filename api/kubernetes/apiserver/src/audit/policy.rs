@@ -13,7 +13,7 @@ struct File {
     api_version: String,
     kind: String,
     #[serde(rename = "metadata")]
-    _metadata: serde_json::Value,
+    _metadata: kelson_tree::Value,
     omit_stages: Vec<String>,
     omit_managed_fields: bool,
     rules: Vec<FileRule>,

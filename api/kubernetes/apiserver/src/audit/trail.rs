@@ -8,9 +8,9 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 use http_body_util::BodyExt;
 use kelson_generic::authorization::Verdict;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, full};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::AuditRecorder;
 use super::event::{AUDIT_ID, AuditRecord};

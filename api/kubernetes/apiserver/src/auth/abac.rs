@@ -1,8 +1,8 @@
 //! The mode ABAC: a file with one policy per line, each of which allows some requests of a user or group.
 
 use kelson_objects::json_view;
+use kelson_tree::{Value, json};
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::user::AUTHENTICATED;
 use super::{Attributes, Authorizer, Decision, User};
@@ -57,7 +57,7 @@ fn covers(pattern: &str, value: &str) -> bool {
 
 impl Policy {
     fn parse(line: &str) -> Result<Policy, serde_json::Error> {
-        let object: serde_json::Map<String, Value> = serde_json::from_str(line)?;
+        let object: kelson_tree::Map = serde_json::from_str(line)?;
         let object = Value::Object(object);
         if object["apiVersion"] == VERSION && object["kind"] == "Policy" {
             return Ok(Option::<Policy>::deserialize(&object["spec"])?.unwrap_or_default());

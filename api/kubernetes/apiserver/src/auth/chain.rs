@@ -11,7 +11,7 @@ use kelson_generic::authorization::{self, ConfiguredAuthorizer, Verdict, Webhook
 use kelson_generic::config_file::{Reload, ReloadError, ReloadMetrics, aggregate};
 use kelson_generic::metrics::{Metric, Registry};
 use kelson_generic::webhook::HttpClient;
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 
@@ -194,7 +194,7 @@ impl AuthorizerChain {
     }
 
     async fn ask(&self, webhook: &WebhookAuthorizer, attributes: &Attributes<'_>) -> Verdict {
-        let verdict = webhook.authorize(&review_spec(attributes)).await;
+        let verdict = webhook.authorize(&review_spec(attributes).into()).await;
         if verdict.allowed || verdict.denied {
             let decision = if verdict.allowed { "allowed" } else { "denied" };
             self.registry.increment(&DECISIONS, &[decision, &webhook.name, "Webhook"]);

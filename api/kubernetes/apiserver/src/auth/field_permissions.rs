@@ -3,10 +3,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use http::Method;
-use kelson_schema::features::{self, Gate};
-use kelson_schema::{allocated_devices as allocated, device_key};
+use kelson_kinds::features::{self, Gate};
+use kelson_kinds::validate::read::{list, text};
+use kelson_kinds::validate::{Errors, Path};
+use kelson_kinds::{allocated_devices as allocated, device_key};
+use kelson_tree::Value;
 use kelson_wire::kube::GroupVersion;
-use serde_json::Value;
 
 use crate::auth::ResourceAttributes;
 use crate::auth::user::MASTERS;
@@ -14,8 +16,6 @@ use crate::object::metadata_text;
 use crate::registry::{Subresource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
-use crate::validate::read::{list, text};
-use crate::validate::{Errors, Path};
 
 const REGISTRATION: &str = "admissionregistration.k8s.io";
 const CERTIFICATES: &str = "certificates.k8s.io";
@@ -212,6 +212,6 @@ fn runs_on_node(request: &ApiRequest<'_>, allocation: &Value) -> bool {
     else {
         return false;
     };
-    let only_node = serde_json::json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
+    let only_node = kelson_tree::json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [node]}]});
     user.name.starts_with("system:serviceaccount:") && *term == only_node
 }

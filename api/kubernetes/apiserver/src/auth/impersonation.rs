@@ -5,7 +5,8 @@
 //! it may do only that. The first mode that allows the request counts.
 
 use http::HeaderMap;
-use kelson_schema::features::{self, Feature};
+use kelson_kinds::features::{self, Feature};
+use kelson_kinds::validate::format::{dns_label, dns_subdomain};
 use percent_encoding::percent_decode_str;
 
 use super::authentication::service_account_groups;
@@ -13,7 +14,6 @@ use super::node::node_name;
 use super::user::{ANONYMOUS, AUTHENTICATED, MASTERS, UNAUTHENTICATED};
 use super::{Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::status::{ApiResult, StatusError};
-use crate::validate::format::{dns_label, dns_subdomain};
 
 const PREFIX: &str = "impersonate-";
 const EXTRA: &str = "impersonate-extra-";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 /// Group of all users that authenticated themselves.
 pub const AUTHENTICATED: &str = "system:authenticated";

@@ -6,15 +6,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kelson_schema::nulls::Gaps;
+use kelson_kinds::nulls::Gaps;
+use kelson_kinds::schema::Type;
+use kelson_tree::Value;
 use kelson_wire::store::Object;
+use parking_lot::Mutex;
 
 use super::packed::{Dictionaries, Packed};
 use super::signature::Signature;
+use super::trees::Trees;
 use crate::json_scan;
 use crate::protobuf;
 use crate::registry::{Field, Resource};
-use crate::schema::Type;
 
 /// What happened to an object, from a watcher's point of view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +62,8 @@ type Span = (u32, u32);
 
 #[derive(Debug)]
 enum Line {
-    Plain(Bytes),
+    /// With the object as a tree and without its resource version, for a while after this server has written it.
+    Plain(Bytes, Mutex<Option<Value>>),
     Packed {
         text: Packed,
         /// Value of the indexed field without its quotes. Whole collections are searched for it.
@@ -108,7 +112,28 @@ impl Entry {
 
     /// [`Entry::new`] whose line is ready to send as an event of this kind.
     pub fn with_kind(resource: &Resource, object: &Object, kind: EventKind) -> Option<Entry> {
-        let value = resource.decode_text(protobuf::stored_json(&object.value).ok()?);
+        Entry::of_text(resource, object, kind, &resource.decode_text(protobuf::stored_json(&object.value).ok()?), None)
+    }
+
+    /// [`Entry::with_kind`] that takes the tree of the object if it is expected.
+    pub(super) fn received(resource: &Resource, object: &Object, kind: EventKind, trees: &Trees) -> Option<Entry> {
+        let Some(tree) = trees.take_expected(&object.key, &object.value) else {
+            return Entry::with_kind(resource, object, kind);
+        };
+        // The schema of a custom resource may have changed since the write.
+        let value = resource.decode_text(object.value.clone());
+        let is_unchanged = std::ptr::eq(&*value, &*object.value);
+        Entry::of_text(resource, object, kind, &value, is_unchanged.then_some(tree))
+    }
+
+    /// `value` is the JSON text that clients get, and that of the `tree`.
+    fn of_text(
+        resource: &Resource,
+        object: &Object,
+        kind: EventKind,
+        value: &[u8],
+        tree: Option<Value>,
+    ) -> Option<Entry> {
         let namespace_at = "/registry/".len() + resource.storage.len() + 1;
         let rest = object.key.get(namespace_at..)?;
         let name_at =
@@ -120,14 +145,18 @@ impl Entry {
             Some(keys) => keys.get(depth).copied(),
             None => resource.fields[path - FIXED.len()].path.get(depth).map(String::as_str),
         };
-        if !json_scan::find_all(&value, 0, &key, &mut found) {
+        if let Some(tree) = &tree {
+            let selectable = resource.fields.iter().map(|field| tree.locate(&field.path));
+            let places = FIXED.iter().map(|path| tree.locate(path)).chain(selectable);
+            found.iter_mut().zip(places).for_each(|(found, place)| *found = place.unwrap_or_default());
+        } else if !json_scan::find_all(value, 0, &key, &mut found) {
             return None;
         }
         let ([metadata, version, labels, managed], fields) = found.split_first_chunk()?;
-        let spliced = json_scan::splice_at(kind.head(), &value, (metadata, version), object.mod_revision, TAIL)?;
+        let spliced = json_scan::splice_at(kind.head(), value, (metadata, version), object.mod_revision, TAIL)?;
         let fields = resource.fields.iter().zip(fields);
         let fields: Box<[Span]> =
-            fields.map(|(field, found)| span(&spliced.moved(&or_fallback(&value, field, found)))).collect();
+            fields.map(|(field, found)| span(&spliced.moved(&or_fallback(value, field, found)))).collect();
         let signature = signature_of(resource, &value[labels.clone()], &fields, &spliced.text);
         let index = resource.fields.iter().position(|field| field.indexed).map_or(0, |position| position as u8 + 1);
         let managed = spliced.moved(managed);
@@ -147,7 +176,7 @@ impl Entry {
             namespace_at: u16::try_from(namespace_at).ok()?,
             name_at: u16::try_from(name_at).ok()?,
             index,
-            line: Line::Plain(spliced.text.into()),
+            line: Line::Plain(spliced.text.into(), Mutex::new(tree)),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
             gaps: OnceLock::new(),
@@ -176,7 +205,7 @@ impl Entry {
             managed_fields: moved(self.managed_fields),
             fields: self.fields.iter().map(|span| moved(*span)).collect(),
             digits: (digits, digits + decimal_length(revision) as u32),
-            line: Line::Plain(line),
+            line: Line::Plain(line, Mutex::new(self.tree())),
             protobuf: OnceLock::new(),
             keeps_protobuf: AtomicBool::new(false),
             gaps: OnceLock::new(),
@@ -195,7 +224,7 @@ impl Entry {
     /// The same entry in less memory. `None` if it would not become much smaller.
     pub fn packed(&self, dictionaries: &mut Dictionaries) -> Option<Entry> {
         let text = match &self.line {
-            Line::Plain(line) => dictionaries.pack(&self.key, line)?,
+            Line::Plain(line, _) => dictionaries.pack(&self.key, line)?,
             Line::Packed { text, .. } => {
                 self.keeps_protobuf.store(false, Ordering::Relaxed);
                 self.protobuf.get().map(|_| text.clone())?
@@ -220,8 +249,8 @@ impl Entry {
     /// The event line of the entry's own kind.
     fn own_line(&self) -> Bytes {
         match &self.line {
-            Line::Plain(line) => line.clone(),
-            Line::Packed { text, .. } => text.unpack().into(),
+            Line::Plain(line, _) => line.clone(),
+            Line::Packed { text, .. } => text.unpack(0..text.len()).into(),
         }
     }
 
@@ -236,8 +265,31 @@ impl Entry {
     }
 
     /// The object as a tree; `None` if it is too deep for the parser.
-    pub fn parse(&self) -> Option<serde_json::Value> {
-        serde_json::from_slice(&self.object_bytes()).ok()
+    pub fn parse(&self) -> Option<Value> {
+        self.versioned_tree().or_else(|| kelson_tree::parse(&self.object_bytes()).ok())
+    }
+
+    /// [`Entry::parse`] if that needs no parsing.
+    pub fn versioned_tree(&self) -> Option<Value> {
+        let mut tree = self.tree()?;
+        let version = itoa::Buffer::new().format(self.revision).into();
+        tree.get_mut("metadata")?.as_object_mut()?.insert("resourceVersion".into(), version);
+        Some(tree)
+    }
+
+    /// The object without its resource version, if the entry still has its tree.
+    pub fn tree(&self) -> Option<Value> {
+        if let Line::Plain(_, tree) = &self.line { tree.lock().clone() } else { None }
+    }
+
+    pub(super) fn has_tree(&self) -> bool {
+        matches!(&self.line, Line::Plain(_, tree) if tree.lock().is_some())
+    }
+
+    pub(super) fn drop_tree(&self) {
+        if let Line::Plain(_, tree) = &self.line {
+            let _dropped_without_the_lock = tree.lock().take();
+        }
     }
 
     /// The object in protobuf, without `apiVersion` and `kind`. Most packed entries encode it for each call.
@@ -284,7 +336,7 @@ impl Entry {
     /// Length of the event line in bytes.
     pub fn size(&self) -> usize {
         match &self.line {
-            Line::Plain(line) => line.len(),
+            Line::Plain(line, _) => line.len(),
             Line::Packed { text, .. } => text.len(),
         }
     }
@@ -313,7 +365,7 @@ impl Entry {
     /// The value of the resource's indexed field without its quotes; `None` if it is absent.
     pub fn indexed(&self) -> Option<&[u8]> {
         let line = match &self.line {
-            Line::Plain(line) => line,
+            Line::Plain(line, _) => line,
             Line::Packed { indexed, .. } => return indexed.as_deref(),
         };
         let span = self.fields.get(usize::from(self.index).checked_sub(1)?)?;
@@ -322,14 +374,9 @@ impl Entry {
 
     fn text(&self, span: Span) -> Cow<'_, [u8]> {
         match &self.line {
-            Line::Plain(line) => Cow::Borrowed(&line[range(span)]),
+            Line::Plain(line, _) => Cow::Borrowed(&line[range(span)]),
             _ if span.0 == span.1 => Cow::Borrowed(&[]),
-            Line::Packed { text, .. } => {
-                let mut text = text.unpack();
-                text.truncate(span.1 as usize);
-                text.drain(..span.0 as usize);
-                Cow::Owned(text)
-            }
+            Line::Packed { text, .. } => Cow::Owned(text.unpack(range(span))),
         }
     }
 }
@@ -392,7 +439,7 @@ mod tests {
             assert_eq!(deleted.indexed(), Some(&b"n1"[..]));
             assert_eq!(*deleted.field(1), *b"");
             assert_eq!((deleted.namespace(), deleted.name()), ("default", "web-0"));
-            let line: serde_json::Value = serde_json::from_slice(&deleted.line(EventKind::Deleted)).unwrap();
+            let line: kelson_tree::Value = serde_json::from_slice(&deleted.line(EventKind::Deleted)).unwrap();
             assert_eq!(line["type"], "DELETED");
             assert_eq!(line["object"]["metadata"]["resourceVersion"], "12345");
             let again = deleted.deleted(7);
@@ -418,13 +465,14 @@ mod tests {
             let mut dictionaries = Dictionaries::default();
             let packed = (0..2).find_map(|_| plain.packed(&mut dictionaries)).unwrap();
             for entry in [plain.deleted(12345), packed, plain] {
-                let mut expected: serde_json::Value = serde_json::from_slice(&entry.line(EventKind::Modified)).unwrap();
+                let mut expected: kelson_tree::Value =
+                    serde_json::from_slice(&entry.line(EventKind::Modified)).unwrap();
                 if is_cut {
                     expected["object"]["metadata"].as_object_mut().unwrap().remove("managedFields");
                 }
                 let mut line = Vec::new();
                 entry.append_without_managed_fields(EventKind::Modified, &mut line);
-                assert_eq!(serde_json::from_slice::<serde_json::Value>(&line).unwrap(), expected, "{metadata}");
+                assert_eq!(serde_json::from_slice::<kelson_tree::Value>(&line).unwrap(), expected, "{metadata}");
             }
         }
     }

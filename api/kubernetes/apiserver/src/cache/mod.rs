@@ -1,7 +1,7 @@
 //! The watch cache: one per resource, fed by one store watch, read by every list and watch.
 //!
-//! Each object is kept as the bytes that clients get, resource version included, never as a parsed tree. Each event is
-//! encoded once, and all watchers send the same bytes. One ring has the recent events, which watchers of the whole
+//! Each object is kept as the bytes that clients get, resource version included; one that was just written also has its
+//! [tree](trees). Each event is encoded once, and all watchers send the same bytes. One ring has the recent events, which watchers of the whole
 //! resource read by cursor. A watcher of a narrower scope (a namespace, one object, the pods of one node) has an inbox,
 //! so that an event costs nothing to watchers of other scopes. Both are bounded. A watcher that falls behind the ring
 //! gets 410 Expired and lists again; it never blocks the reflector or other watchers. Past states, and objects that
@@ -10,7 +10,7 @@
 //! A stored value that cannot be decoded is no deletion. The cache keeps the last state that it could decode for the
 //! API server's own use, ends all watches, and reports the key to lists and watches whose range contains it.
 
-mod aligned;
+mod delta;
 mod encoded_events;
 mod entry;
 mod inbox;
@@ -22,6 +22,7 @@ mod past;
 mod reflector;
 mod ring;
 mod signature;
+mod trees;
 mod turns;
 mod urgency;
 mod watcher;
@@ -48,6 +49,7 @@ pub use reflector::run;
 pub use ring::Event;
 use ring::Ring;
 pub use signature::{RequiredTerms, Signature};
+pub use trees::Trees;
 pub use urgency::Urgency;
 pub use watcher::{PullResult, Start, Watcher};
 
@@ -129,6 +131,7 @@ pub struct Cache {
     store_prefix: Prefix,
     state: RwLock<State>,
     dictionaries: Mutex<Dictionaries>,
+    trees: Arc<Trees>,
     /// Copy of `State::revision` to wait on; 0 until the first list is complete.
     revision: watch::Sender<i64>,
     /// The revision of the last list or change. Progress of the store alone wakes none of its receivers.
@@ -180,6 +183,7 @@ impl Cache {
             resource,
             state: RwLock::default(),
             dictionaries: Mutex::default(),
+            trees: Arc::default(),
             revision: watch::Sender::new(0),
             last_change: watch::Sender::new(0),
             changes: AtomicU64::new(0),
@@ -187,6 +191,11 @@ impl Cache {
             undecodable: AtomicUsize::new(0),
             largest: AtomicUsize::new(0),
         }
+    }
+
+    /// The same cache, which takes the trees of a server's writes.
+    pub fn with_trees(self, trees: Arc<Trees>) -> Cache {
+        Cache { trees, ..self }
     }
 
     /// The resource cached here.
@@ -440,7 +449,7 @@ impl Cache {
 
     /// The entry of a stored object. `None`, and a line in the log, if its value cannot be decoded.
     fn decode(&self, object: &Object, kind: EventKind) -> Option<Entry> {
-        let entry = panics::catch(recovery::COMPONENT, || Entry::with_kind(&self.resource, object, kind));
+        let entry = panics::catch(recovery::COMPONENT, || Entry::received(&self.resource, object, kind, &self.trees));
         entry.ok().flatten().or_else(|| {
             tracing::error!(error = self.decode_error(&object.key).message(), "lists with this object fail");
             None
@@ -479,6 +488,7 @@ impl Cache {
         let has_changes = !prepared.is_empty();
         let arrived = Instant::now();
         let mut dropped = Vec::new();
+        let mut holders = Vec::new();
         let mut guard = self.state.write();
         let state = &mut *guard;
         for (key, revision, value) in prepared {
@@ -506,6 +516,7 @@ impl Cache {
                     Event { revision, deleted: true, entry, previous: Some(previous), arrived }
                 }
             };
+            holders.extend(event.entry.has_tree().then(|| event.entry.clone()));
             state.publish(Arc::new(event), &mut dropped);
             published = true;
         }
@@ -525,6 +536,7 @@ impl Cache {
         if has_changes && self.last_change.receiver_count() > 0 {
             self.last_change.send_replace(reached);
         }
+        holders.iter().for_each(|entry| self.trees.hold(entry));
         self.pack_unchanged(&dropped);
         self.pack_history(arrived);
     }

@@ -1,19 +1,23 @@
 //! Compressed text of objects that have not changed for a while.
 //!
 //! Most objects of a large cluster resemble each other: pods of one workload, nodes, leases. The text of one of them
-//! is the dictionary of the others, which then take about an eighth of their length.
+//! is the dictionary of the others, which then take about a tenth of their length, or less if they are large. A text
+//! is kept as its [delta](delta), or else in LZ4, which also finds repetitions inside of it.
 
 use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use rustc_hash::{FxHashMap, FxHasher};
 
-use super::aligned;
+use super::delta::{self, QuoteIndex};
 
-/// Maximum length of a text in bytes. A match can be 64 KiB back, so all of the dictionary is in reach. Selectors
-/// unpack whole texts.
-const MAX_TEXT: usize = 32 << 10;
+/// Bytes of a text at most for which LZ4 is tried. A match can be 64 KiB back, so all of the dictionary is in reach.
+const MAX_LZ4_TEXT: usize = 32 << 10;
+/// Bytes of the dictionaries of a resource at most. Their indexes take half as much again.
+const MAX_DICTIONARY_BYTES: usize = 32 << 20;
 /// Maximum number of dictionaries of a resource. Each is the text of an object, which usually exists anyway.
 const MAX_DICTIONARIES: usize = 1_024;
 /// Number of texts after which a dictionary that fits badly is replaced.
@@ -28,6 +32,7 @@ pub struct Packed {
     dictionary: Bytes,
     compressed: Box<[u8]>,
     length: u32,
+    is_lz4: bool,
 }
 
 impl Packed {
@@ -36,11 +41,16 @@ impl Packed {
         self.length as usize
     }
 
-    /// The text.
-    pub fn unpack(&self) -> Vec<u8> {
+    /// A part of the text.
+    pub fn unpack(&self, part: Range<usize>) -> Vec<u8> {
+        if !self.is_lz4 {
+            return delta::expand(&self.compressed, &self.dictionary, part);
+        }
         let mut text = vec![0; self.len()];
         let unpacked = decompress_into_with_dict(&self.compressed, &mut text, &self.dictionary);
         debug_assert_eq!(unpacked.ok(), Some(self.len()));
+        text.truncate(part.end);
+        text.drain(..part.start);
         text
     }
 }
@@ -51,11 +61,14 @@ impl Packed {
 pub struct Dictionaries {
     by_prefix: FxHashMap<u64, Dictionary>,
     /// The last text that became a dictionary.
-    newest: Option<Bytes>,
+    newest: Option<(Bytes, Arc<QuoteIndex>)>,
+    /// Of the texts that became dictionaries since `by_prefix` was empty.
+    bytes: usize,
 }
 
 struct Dictionary {
     text: Bytes,
+    index: Arc<QuoteIndex>,
     is_borrowed: bool,
     uses: u32,
     /// Texts of the prefix since the last one that was packed.
@@ -63,6 +76,10 @@ struct Dictionary {
 }
 
 impl Dictionary {
+    fn new((text, index): (Bytes, Arc<QuoteIndex>), is_borrowed: bool) -> Dictionary {
+        Dictionary { text, index, is_borrowed, uses: 0, failures: 0 }
+    }
+
     /// Whether a text of `length` bytes that has become `compressed` bytes takes the place of this one. A much longer
     /// text, such as that of a pod with its status, usually contains the shorter ones.
     fn is_replaced_by(&self, length: usize, compressed: usize) -> bool {
@@ -74,36 +91,37 @@ impl Dictionary {
 }
 
 impl Dictionaries {
-    /// Compresses the text of the object with this key. `None` if the text is long, became a dictionary, or would not
+    /// Compresses the text of the object with this key. `None` if the text became a dictionary, or would not
     /// become half as long, as most likely if those before it did not.
     pub fn pack(&mut self, key: &[u8], text: &Bytes) -> Option<Packed> {
-        if text.len() > MAX_TEXT {
-            return None;
-        }
         let end = memchr::memrchr2(b'-', b'/', key).unwrap_or(0);
         let mut hasher = FxHasher::default();
         key[..end].hash(&mut hasher);
         let prefix = hasher.finish();
-        if self.by_prefix.len() >= MAX_DICTIONARIES && !self.by_prefix.contains_key(&prefix) {
+        let is_full = self.by_prefix.len() >= MAX_DICTIONARIES || self.bytes > MAX_DICTIONARY_BYTES;
+        if is_full && !self.by_prefix.contains_key(&prefix) {
             // Packed texts keep their own references.
             self.by_prefix.clear();
+            self.bytes = 0;
         }
         let Some(newest) = &self.newest else {
-            self.by_prefix.insert(prefix, Dictionary { text: text.clone(), is_borrowed: false, uses: 0, failures: 0 });
-            self.newest = Some(text.clone());
+            self.adopt(prefix, text, 0);
             return None;
         };
-        let borrowed = || Dictionary { text: newest.clone(), is_borrowed: true, uses: 0, failures: 0 };
+        let borrowed = || Dictionary::new(newest.clone(), true);
         let dictionary = self.by_prefix.entry(prefix).or_insert_with(borrowed);
         dictionary.failures = dictionary.failures.wrapping_add(1);
         if dictionary.failures > MAX_FAILURES && !dictionary.failures.is_multiple_of(SAMPLE) {
             return None;
         }
-        let compressed = aligned::compress(text, &dictionary.text);
-        let compressed = compressed.unwrap_or_else(|| compress_with_dict(text, &dictionary.text));
+        let mut compressed = delta::compress(text, &dictionary.text, &dictionary.index);
+        let is_lz4 = compressed.len() > text.len() / 2 && text.len() <= MAX_LZ4_TEXT;
+        if is_lz4 {
+            compressed = compress_with_dict(text, &dictionary.text);
+        }
         if dictionary.is_replaced_by(text.len(), compressed.len()) {
-            (dictionary.text, dictionary.is_borrowed, dictionary.uses) = (text.clone(), false, 0);
-            self.newest = Some(text.clone());
+            let failures = dictionary.failures;
+            self.adopt(prefix, text, failures);
             return None;
         }
         dictionary.uses += 1;
@@ -111,7 +129,19 @@ impl Dictionaries {
             return None;
         }
         dictionary.failures = 0;
-        Some(Packed { dictionary: dictionary.text.clone(), compressed: compressed.into(), length: text.len() as u32 })
+        Some(Packed {
+            dictionary: dictionary.text.clone(),
+            compressed: compressed.into(),
+            length: text.len() as u32,
+            is_lz4,
+        })
+    }
+
+    /// Makes a text the dictionary of a prefix.
+    fn adopt(&mut self, prefix: u64, text: &Bytes, failures: u32) {
+        let newest = self.newest.insert((text.clone(), Arc::new(QuoteIndex::new(text))));
+        self.by_prefix.insert(prefix, Dictionary { failures, ..Dictionary::new(newest.clone(), false) });
+        self.bytes += text.len();
     }
 }
 
@@ -136,7 +166,7 @@ mod tests {
             let text = format!("{{\"uid\":\"{:016x}\",{template}}}", random.random::<u64>());
             match dictionaries.pack(format!("/registry/pods/default/web-{number}").as_bytes(), &text.clone().into()) {
                 Some(packed) => {
-                    assert_eq!(packed.unpack(), text.as_bytes());
+                    assert_eq!(packed.unpack(0..text.len()), text.as_bytes());
                     total += packed.compressed.len();
                 }
                 None => total += text.len(),
@@ -156,7 +186,7 @@ mod tests {
             for text in [format!("{key}{spec}"), format!("{key}{spec}{status}")] {
                 let packed = dictionaries.pack(key.as_bytes(), &text.clone().into());
                 plain += usize::from(packed.as_ref().is_none_or(|packed| packed.compressed.len() > 100));
-                assert!(packed.is_none_or(|packed| packed.unpack() == text.as_bytes()));
+                assert!(packed.is_none_or(|packed| packed.unpack(0..text.len()) == text.as_bytes()));
             }
         }
         assert_eq!(plain, 2);
@@ -175,14 +205,13 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_stay_as_they_are() {
+    fn the_largest_objects_are_packed_too() {
         let mut dictionaries = Dictionaries::default();
-        let mut random = SmallRng::seed_from_u64(3);
-        let text = Alphanumeric.sample_string(&mut random, MAX_TEXT + 1);
-        let mut pack = |length: usize| dictionaries.pack(b"/registry/secrets/a/b", &text[..length].to_string().into());
-        assert!((0..3).all(|_| pack(MAX_TEXT + 1).is_none()));
-        assert!(pack(MAX_TEXT).is_none(), "the dictionary");
-        assert_eq!(pack(MAX_TEXT).unwrap().unpack(), text.as_bytes()[..MAX_TEXT]);
+        let data = Alphanumeric.sample_string(&mut SmallRng::seed_from_u64(3), 3 << 20);
+        let text = |name: &str| Bytes::from(format!(r#"{{"name":"{name}","data":"{data}"}}"#));
+        assert!(dictionaries.pack(b"/registry/pods/a/web-1", &text("web-1")).is_none(), "the dictionary");
+        let packed = dictionaries.pack(b"/registry/pods/a/web-22", &text("web-22")).unwrap();
+        assert!(packed.compressed.len() < 50 && packed.unpack(0..packed.len()) == text("web-22"));
     }
 
     #[test]

@@ -12,10 +12,8 @@ mod state;
 mod storage_version;
 mod stores;
 pub mod system_fields;
-mod unread;
 
 pub(crate) use core_resources::CoreResources;
-pub(crate) use objects::{CurrentObject, EntriesTest, WriteResult, serialize, serialize_apart, write_with_entries};
+pub(crate) use objects::{CurrentObject, Encoded, WriteResult, serialize};
 pub(crate) use state::ClusterState;
 pub(crate) use stores::Backend;
-pub(crate) use unread::{MemberPath, UnreadMembers};

@@ -1,17 +1,14 @@
 //! Reads and writes of single objects, without the checks of a request.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
-use kelson_wire::store::{Object, Written};
-use serde_json::Value;
+use kelson_tree::Value;
+use kelson_wire::store::{BackendError, Object, Written};
 
-use super::{ClusterState, MemberPath, UnreadMembers};
-use crate::key_order::sorted;
+use super::ClusterState;
 use crate::object::{check_depth, metadata_text};
 use crate::registry::{ConversionError, Resource, Served, Storage, strategy, with_api_version};
 use crate::status::{ApiResult, StatusError};
-use crate::{json_scan, nesting, protobuf, text_edit};
+use crate::{nesting, protobuf};
 
 /// Attempts of an unconditional write against others that write the same object.
 const MAX_ATTEMPTS: usize = 64;
@@ -23,101 +20,66 @@ const ENVELOPE_END: &[u8] = b"\x1a\0\x22\0";
 
 /// An object as the store has it, parsed.
 pub(crate) struct CurrentObject {
+    /// If it comes from the watch cache, its text is JSON and has its resource version.
     pub object: Object,
     /// With today's defaults, so that one that came later than the object is no change of it.
     pub value: Value,
-    /// The text of `managedFields`, if they were left out of `value`.
-    pub entries: Option<String>,
-    /// Further members that were left out of `value`. There are none without `entries`.
-    pub unread: UnreadMembers,
+    /// `value` without these, if the object comes from the watch cache.
+    cached: Option<Value>,
+}
+
+/// An object in the form in which it is stored, with its JSON text.
+#[derive(Clone)]
+pub(crate) struct Encoded {
+    pub tree: Value,
+    pub text: Bytes,
 }
 
 /// What a write left in the store.
 pub(crate) struct WriteResult {
-    /// The stored bytes, or for a deletion the last ones.
-    pub bytes: Bytes,
+    /// For a deletion the last state.
+    pub object: Encoded,
     pub revision: i64,
-    /// Whether the update removed the object. The text of a custom resource is then in the version of the request.
+    /// Whether the update removed the object. A custom resource is then in the version of the request.
     pub is_removed: bool,
-}
-
-/// Decides by the stored text of `managedFields` whether a write can do without their tree.
-pub(crate) type EntriesTest<'a> = &'a (dyn Fn(&str) -> bool + Sync);
-
-fn parse_without_entries(text: &[u8], stays_text: EntriesTest<'_>) -> Option<(Value, String)> {
-    let range = json_scan::path(text, &["metadata", "managedFields"])?;
-    let text = std::str::from_utf8(text).ok()?;
-    let entries = text.get(range.clone()).filter(|entries| stays_text(entries))?;
-    let cut = text_edit::remove(text.as_bytes(), "managedFields", &range)?.at;
-    let value = serde_json::from_str(&[text.get(..cut.start)?, text.get(cut.end..)?].concat()).ok()?;
-    Some((value, entries.to_owned()))
 }
 
 impl CurrentObject {
     /// An object that is too deep for the parser loses its deepest values, so that it can be repaired or deleted.
-    pub fn parse(resource: &Resource, object: Object) -> ApiResult<CurrentObject> {
-        CurrentObject::parse_apart(resource, object, &|_| false)
-    }
-
-    /// [`CurrentObject::parse`] that leaves `managedFields` as text if `stays_text` accepts it.
-    pub fn parse_apart(resource: &Resource, object: Object, stays_text: EntriesTest<'_>) -> ApiResult<CurrentObject> {
+    pub fn parse(cluster: &ClusterState, resource: &Resource, object: Object) -> ApiResult<CurrentObject> {
         let text = resource.in_stored_group(protobuf::stored_json(&object.value).map_err(StatusError::internal)?);
-        let (parsed, entries) = match parse_without_entries(&text, stays_text) {
-            Some((value, entries)) => (Ok(value), Some(entries)),
-            None => (serde_json::from_slice::<Value>(&text), None),
-        };
+        let parsed = cluster.trees.parse_stored(&object.key, &text);
         let parsed =
-            parsed.or_else(|error| nesting::shortened(&text).map_or(Err(error), |text| serde_json::from_slice(&text)));
-        let mut value = parsed.map_err(StatusError::internal)?;
-        if let Some(codec) = &resource.codec {
-            codec.decode(&mut value);
-            codec.convert(&mut value, &resource.api_version()).map_err(ConversionError)?;
-        } else {
-            strategy::add_defaults(resource, &mut value);
-        }
-        Ok(CurrentObject { object, value, entries, unread: UnreadMembers::default() })
-    }
-
-    /// [`CurrentObject::parse_apart`] for the JSON text of a built-in kind, which also leaves out the `unread` members.
-    /// `None` if the entries cannot stay text.
-    fn parse_part(
-        resource: &Resource,
-        object: &Object,
-        stays_text: EntriesTest<'_>,
-        unread: &[MemberPath],
-    ) -> Option<CurrentObject> {
-        let (rest, unread) = UnreadMembers::cut(&object.value, unread)?;
-        let (mut value, entries) = parse_without_entries(&rest, stays_text)?;
-        strategy::add_defaults(resource, &mut value);
-        unread.remove_from(&mut value);
-        Some(CurrentObject { object: object.clone(), value, entries: Some(entries), unread })
+            parsed.or_else(|error| nesting::shortened(&text).map_or(Err(error), |text| kelson_tree::parse(&text)));
+        let value = with_defaults(resource, parsed.map_err(StatusError::internal)?)?;
+        Ok(CurrentObject { object, value, cached: None })
     }
 
     /// The object as the watch cache has it, which may be older than the store's. `None` for custom resources whose
-    /// text the cache has changed, and for another revision than `wanted`. The `unread` members may stay text.
-    pub fn cached(
-        storage: &Storage,
-        key: &[u8],
-        wanted: Option<i64>,
-        stays_text: EntriesTest<'_>,
-        unread: &[MemberPath],
-    ) -> Option<CurrentObject> {
+    /// text the cache has changed, and for another revision than `wanted`.
+    pub fn cached(cluster: &ClusterState, storage: &Storage, key: &[u8], wanted: Option<i64>) -> Option<CurrentObject> {
         let resource = &*storage.resource;
         let entry = storage.cache.get(key).filter(|entry| wanted.is_none_or(|wanted| wanted == entry.revision))?;
         if resource.codec.as_ref().is_some_and(|codec| codec.has_changed_text()) {
             return None;
         }
-        let served = &entry.object_bytes();
-        let version = json_scan::path(served, &["metadata", "resourceVersion"])?;
+        let (tree, text) = cluster.trees.of_entry(&entry)?;
         let object = Object {
             key: entry.key.clone(),
-            value: text_edit::apply(served, vec![text_edit::remove(served, "resourceVersion", &version)?])?.into(),
+            value: text,
             mod_revision: entry.revision,
             create_revision: 0,
             lease: entry.lease,
         };
-        let part = (!unread.is_empty()).then(|| CurrentObject::parse_part(resource, &object, stays_text, unread));
-        part.flatten().or_else(|| CurrentObject::parse_apart(resource, object, stays_text).ok())
+        Some(CurrentObject { object, value: with_defaults(resource, tree.clone()).ok()?, cached: Some(tree) })
+    }
+
+    /// Whether the store has this content already, in whichever encoding.
+    pub fn is_stored_as(&self, new: &Encoded) -> bool {
+        match &self.cached {
+            Some(cached) => *cached == new.tree,
+            None => protobuf::stored_json(&self.object.value).is_ok_and(|stored| stored == new.text),
+        }
     }
 
     /// Checks the depth of the object that replaces this one. An object that is too deep already may stay so, unless
@@ -129,75 +91,32 @@ impl CurrentObject {
         check_depth(new).or_else(|too_deep| {
             let is_leaving = !metadata_text(&self.value, "deletionTimestamp").is_empty();
             let is_whole = is_leaving || nesting::shortened(&self.object.value).is_none();
-            if is_whole && nesting::depth(new) <= nesting::depth(&self.value) { Ok(()) } else { Err(too_deep) }
+            if is_whole && new.depth() <= self.value.depth() { Ok(()) } else { Err(too_deep) }
         })
     }
 }
 
-/// Serialises an object for the store: the only time a write does so. A custom resource gets its storage version.
-pub(crate) fn serialize(value: &Value, resource: &Resource, limit: usize) -> ApiResult<Bytes> {
-    serialize_apart(value, None, resource, limit)
+fn with_defaults(resource: &Resource, mut value: Value) -> ApiResult<Value> {
+    if let Some(codec) = &resource.codec {
+        codec.decode(&mut value);
+        codec.convert(&mut value, &resource.api_version()).map_err(ConversionError)?;
+    } else {
+        strategy::add_defaults(resource, &mut value);
+    }
+    Ok(value)
 }
 
-/// [`serialize`] for an object whose `managedFields` are the text `entries`.
-pub(crate) fn serialize_apart(
-    value: &Value,
-    entries: Option<&str>,
-    resource: &Resource,
-    limit: usize,
-) -> ApiResult<Bytes> {
-    let mut value = Cow::Borrowed(value);
-    if let Some(codec) = resource.codec.as_ref().filter(|codec| value["apiVersion"] != codec.storage_version.as_str()) {
-        codec.convert(value.to_mut(), &codec.storage_version).map_err(ConversionError)?;
+/// Serialises an object for the store: the only time a write does so. A custom resource gets its storage version.
+pub(crate) fn serialize(value: &Value, resource: &Resource, limit: usize) -> ApiResult<Encoded> {
+    let mut tree = value.clone();
+    if let Some(codec) = &resource.codec {
+        codec.convert(&mut tree, &codec.storage_version).map_err(ConversionError)?;
     }
-    let value = sorted(&value);
-    let bytes = match entries {
-        Some(entries) => {
-            // The rest of most objects is less than twice as long as their entries.
-            let mut text = Vec::with_capacity(3 * entries.len() + 256);
-            write_with_entries(&value, entries, &mut text).map(|()| text)
-        }
-        None => serde_json::to_vec(&value),
-    };
-    let bytes = bytes.map_err(StatusError::internal)?;
-    if bytes.len() > limit {
+    if tree.text_length() > limit {
         let cause = format!("the {} is too large", resource.kind);
         return Err(StatusError::too_large_body(limit).with_cause("", cause, ""));
     }
-    Ok(bytes.into())
-}
-
-/// Appends an object, with `managedFields` at the place that the order of names gives them.
-pub(crate) fn write_with_entries(object: &Value, entries: &str, text: &mut Vec<u8>) -> serde_json::Result<()> {
-    fn begin(name: &str, to: &mut Vec<u8>) -> serde_json::Result<()> {
-        to.extend_from_slice(if to.last() == Some(&b'{') { b"" } else { b"," });
-        serde_json::to_writer(&mut *to, name)?;
-        to.push(b':');
-        Ok(())
-    }
-    text.push(b'{');
-    for (name, member) in object.as_object().into_iter().flatten() {
-        begin(name, text)?;
-        let Some(metadata) = member.as_object().filter(|_| name == "metadata") else {
-            serde_json::to_writer(&mut *text, member)?;
-            continue;
-        };
-        for is_after in [false, true] {
-            if is_after {
-                begin("managedFields", text)?;
-                text.extend_from_slice(entries.as_bytes());
-            } else {
-                text.push(b'{');
-            }
-            for (name, member) in metadata.iter().filter(|(name, _)| (name.as_str() > "managedFields") == is_after) {
-                begin(name, text)?;
-                serde_json::to_writer(&mut *text, member)?;
-            }
-        }
-        text.push(b'}');
-    }
-    text.push(b'}');
-    Ok(())
+    Ok(Encoded { text: tree.to_bytes().into(), tree })
 }
 
 impl ClusterState {
@@ -214,6 +133,24 @@ impl ClusterState {
         };
         let is_compact = (self.config.data_as_protobuf || json.len() > MAX_DATA_JSON) && has_data();
         (is_compact || beta_version.is_some()).then(encode).flatten().unwrap_or_else(|| json.clone())
+    }
+
+    /// Writes an object if its key still has the revision `expected`, and hands its tree to the watch cache.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn put(
+        &self,
+        resource: &Resource,
+        key: Bytes,
+        object: &Encoded,
+        (expected, lease): (i64, i64),
+    ) -> Result<Written, BackendError> {
+        let stored = self.stored_form(resource, &object.text);
+        if std::ptr::eq(&*stored, &*object.text) {
+            self.trees.expect(&key, &stored, &object.tree);
+        }
+        self.store.try_put(key, stored, expected, lease).await
     }
 
     /// The JSON text of an object in its stored version: from the cache, or from the store if the cache has none, as it
@@ -245,7 +182,7 @@ impl ClusterState {
     pub async fn load(&self, resource: &Resource, namespace: &str, name: &str) -> ApiResult<CurrentObject> {
         let got = self.store.get(resource.key(namespace, name).into()).await?;
         let object = got.object.ok_or_else(|| StatusError::not_found(resource, name))?;
-        CurrentObject::parse(resource, object)
+        CurrentObject::parse(self, resource, object)
     }
 
     /// Stores a new object. `None`: the key is taken.
@@ -253,17 +190,10 @@ impl ClusterState {
     /// # Errors
     /// Those of the store.
     pub async fn write_new(&self, resource: &Resource, key: Bytes, value: &Value) -> ApiResult<Option<WriteResult>> {
-        self.put_new(resource, key, serialize(value, resource, self.config.max_body)?).await
-    }
-
-    /// [`ClusterState::write_new`] for the text of an object.
-    ///
-    /// # Errors
-    /// Those of the store.
-    pub async fn put_new(&self, resource: &Resource, key: Bytes, bytes: Bytes) -> ApiResult<Option<WriteResult>> {
+        let object = serialize(value, resource, self.config.max_body)?;
         let lease = self.lease_for(resource, 0).await?;
-        match self.store.try_put(key, self.stored_form(resource, &bytes), 0, lease).await? {
-            Written::Done { revision } => Ok(Some(WriteResult { bytes, revision, is_removed: false })),
+        match self.put(resource, key, &object, (0, lease)).await? {
+            Written::Done { revision } => Ok(Some(WriteResult { object, revision, is_removed: false })),
             Written::Conflict { .. } => Ok(None),
         }
     }
@@ -295,12 +225,15 @@ impl ClusterState {
         for _ in 0..MAX_ATTEMPTS {
             let CurrentObject { object, mut value, .. } = current;
             change(&mut value);
-            let bytes = self.stored_form(resource, &serialize(&value, resource, self.config.max_body)?);
-            match self.store.try_put(object.key, bytes, object.mod_revision, object.lease).await? {
+            let changed = serialize(&value, resource, self.config.max_body)?;
+            match self.put(resource, object.key, &changed, (object.mod_revision, object.lease)).await? {
                 Written::Done { .. } => return Ok(()),
                 Written::Conflict { current: now, .. } => {
-                    current =
-                        CurrentObject::parse(resource, now.ok_or_else(|| StatusError::not_found(resource, name))?)?;
+                    current = CurrentObject::parse(
+                        self,
+                        resource,
+                        now.ok_or_else(|| StatusError::not_found(resource, name))?,
+                    )?;
                 }
             }
         }

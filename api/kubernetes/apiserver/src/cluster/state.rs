@@ -13,7 +13,7 @@ use super::credentials::Credentials;
 use super::event_leases::EventLeases;
 use super::identity::server_id;
 use super::stores::Stores;
-use crate::cache::Urgency;
+use crate::cache::{Trees, Urgency};
 use crate::outbound::{Outbound, ServiceResolver};
 use crate::registry::{Catalog, Served, Storage};
 use crate::{Config, Error};
@@ -39,6 +39,7 @@ pub(crate) struct ClusterState {
     /// Held while this server changes the node ports, so that its writers do not conflict with each other.
     pub node_ports: tokio::sync::Mutex<()>,
     pub urgency: Arc<Urgency>,
+    pub trees: Arc<Trees>,
     pub(super) events: EventLeases,
 }
 
@@ -52,12 +53,14 @@ impl ClusterState {
     ///
     /// # Errors
     /// If a configuration file has mistakes, or one of [`CoreResources`] is not served.
-    pub async fn start(store: Arc<dyn Store>, config: Config) -> Result<ClusterState, Error> {
+    pub async fn start(store: Arc<dyn Store>, config: Config, trees: Trees) -> Result<ClusterState, Error> {
+        let trees = Arc::new(trees);
         let registry = Arc::new(Registry::new(&server_id(&config)));
         let egress = config.egress_selector.as_ref().map(|file| EgressSelector::parse(&file.text)).transpose();
         let egress = egress.map_err(|why| Error::Configuration(format!("egress selector configuration: {why}")))?;
         let (stores, store) = Stores::open(store, &config, &registry).await?;
-        let builtin = config.resources(|resource| Storage::start(resource.clone(), store.clone(), &stores.prefix));
+        let builtin =
+            config.resources(|resource| Storage::start(resource.clone(), store.clone(), &stores.prefix, &trees));
         let catalog = Catalog::new(builtin.iter().cloned());
         let core = CoreResources::of(&catalog);
         let core =
@@ -82,6 +85,7 @@ impl ClusterState {
             credentials: Credentials::new(&config),
             node_ports: tokio::sync::Mutex::default(),
             urgency: Arc::default(),
+            trees,
             events: EventLeases::default(),
             config,
         })

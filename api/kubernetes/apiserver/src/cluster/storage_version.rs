@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use kelson_schema::resources;
+use kelson_kinds::resources;
 use sha2::{Digest, Sha256};
 
 use super::ClusterState;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kelson_generic::encryption::EncryptedStore;
 use kelson_generic::metrics::Registry;
 use kelson_generic::storage::{ResourceKeys, RoutedStore, StoreOverride};
-use kelson_schema::features::Feature;
+use kelson_kinds::features::Feature;
 use kelson_wire::store::{Store, StoreError};
 
 use super::full_store::with_priorities;

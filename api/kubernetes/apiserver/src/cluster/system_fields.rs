@@ -1,8 +1,8 @@
 //! The metadata that only the server gives a new object.
 
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
 use rand::RngExt;
-use serde_json::{Value, json};
 
 use crate::object::{metadata_mut, new_uid};
 use crate::registry::{Generation, Resource};

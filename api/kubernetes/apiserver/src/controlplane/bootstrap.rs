@@ -8,10 +8,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Request, StatusCode, header};
 use http_body_util::BodyExt;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::Transport;
 use kelson_wire::panics;
 use kelson_wire::store::StoreError;
-use serde_json::{Value, json};
 
 use crate::auth::rbac;
 use crate::controlplane::progress::Step;

@@ -7,20 +7,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kelson_schema::custom::status::{self, UsedNames};
+use kelson_kinds::custom::status::{self, UsedNames};
+use kelson_tree::Value;
 use kelson_wire::panics;
 use kelson_wire::store::Written;
-use serde_json::Value;
 
 use super::definition_cleanup::{self, has_cleanup_finalizer};
 use super::progress::Step;
 use super::served_definition::ServedDefinition;
 use crate::cache::Entry;
-use crate::key_order::sorted;
 use crate::object::{metadata_mut, metadata_text};
 use crate::registry::Catalog;
 use crate::server::{ServerState, recovery};
-use crate::status::{ApiResult, StatusError};
+use crate::status::ApiResult;
 use crate::{field_manager, json_scan};
 
 /// How long the first list of a new resource is waited for before it is served.
@@ -62,7 +61,7 @@ fn used_names(entries: &[Arc<Entry>], of: &Entry) -> UsedNames {
     for entry in entries.iter().filter(|entry| group(entry) == group(of)) {
         let text = entry.object_bytes();
         let names = json_scan::path(&text, &["status", "acceptedNames"]);
-        used.add(&names.and_then(|range| serde_json::from_slice(&text[range]).ok()).unwrap_or_default());
+        used.insert(&names.and_then(|range| serde_json::from_slice(&text[range]).ok()).unwrap_or_default());
     }
     used
 }
@@ -141,7 +140,7 @@ impl Definition {
         entry: &Arc<Entry>,
         used: &mut UsedNames,
     ) -> ApiResult<bool> {
-        let Ok(mut definition @ Value::Object(_)) = serde_json::from_slice::<Value>(&entry.object()) else {
+        let Ok(mut definition @ Value::Object(_)) = kelson_tree::parse(&entry.object()) else {
             *self = Definition { settled: Some(entry.clone()), ..Definition::default() };
             return Ok(true);
         };
@@ -154,7 +153,7 @@ impl Definition {
         if definition["status"] != before {
             self.settled = None;
             // The names count as used even if the outcome of the write is unknown.
-            used.add(&definition["status"]["acceptedNames"]);
+            used.insert(&definition["status"]["acceptedNames"]);
             let written = write(gateway, entry, &before, &mut definition).await;
             match written {
                 Ok(Written::Done { .. }) => self.approval = Some(approval),
@@ -201,7 +200,7 @@ async fn write(gateway: &ServerState, entry: &Entry, before: &Value, definition:
     if let Some(fields) = definition.as_object_mut() {
         fields.extend(spec);
     }
-    let bytes = serde_json::to_vec(&sorted(definition)).map_err(StatusError::internal)?;
+    let bytes = definition.to_bytes();
     Ok(gateway.cluster.store.put(entry.key.clone(), bytes.into(), entry.revision, 0).await?)
 }
 
@@ -243,8 +242,8 @@ pub async fn run(gateway: Weak<ServerState>, mut definitions: Definitions) {
 
 #[cfg(test)]
 mod tests {
+    use kelson_tree::json;
     use kelson_wire::model::ModelStore;
-    use serde_json::json;
 
     use super::*;
     use crate::kinds::custom_resource_definition::CLEANUP;

@@ -5,16 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
 
 use crate::cluster::{ClusterState, system_fields};
-use crate::key_order::sorted;
 use crate::kinds::service::cluster_ips::DEFAULT_RANGE;
 use crate::object::metadata_text;
 use crate::registry::{Served, strategy};
 use crate::status::StatusError;
-use crate::validate::read::list;
 use crate::{Error, field_manager};
 
 /// Upstream's mandatory and suggested configuration of API priority and fairness.
@@ -66,7 +65,7 @@ pub(crate) async fn create(cluster: &ClusterState, served: Arc<Served>, mut obje
         object["status"] = json!({"conditions": [condition]});
     }
     // Another API server may be first.
-    cluster.store.put(key, sorted(&object).to_string().into(), 0, 0).await?;
+    cluster.store.put(key, object.to_bytes().into(), 0, 0).await?;
     Ok(())
 }
 

@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use kelson_schema::custom::status;
+use kelson_kinds::custom::status;
+use kelson_tree::Value;
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use super::served_definition::{ServedDefinition, has_builtin_keys};
 use crate::cache::Entry;
 use crate::cluster::CurrentObject;
-use crate::key_order::sorted;
 use crate::kinds::custom_resource_definition::CLEANUP;
 use crate::object::{has_finalizers, list_at, metadata_mut, metadata_text};
 use crate::registry::Storage;
@@ -75,7 +74,7 @@ pub(super) async fn run(gateway: &ServerState, definition: &Entry, served: Optio
 /// The definition as the store has it. `None` if it is gone, or another one has its name, which the cache may not know.
 async fn load(gateway: &ServerState, definition: &Entry) -> ApiResult<Option<CurrentObject>> {
     let Some(stored) = gateway.cluster.store.get(definition.key.clone()).await?.object else { return Ok(None) };
-    let current = CurrentObject::parse(&gateway.cluster.core.definitions.storage.resource, stored)?;
+    let current = CurrentObject::parse(&gateway.cluster, &gateway.cluster.core.definitions.storage.resource, stored)?;
     let text = definition.object_bytes();
     let uid = json_scan::path(&text, &["metadata", "uid"]).and_then(|range| json_scan::scalar(&text[range]));
     Ok((metadata_text(&current.value, "uid") == uid.unwrap_or_default()).then_some(current))
@@ -94,7 +93,7 @@ async fn finish(gateway: &ServerState, definition: &Entry, reason: &str, message
             return Ok(());
         }
         status::set_condition(&mut value, "Terminating", false, reason, message);
-        gateway.cluster.store.put(object.key, sorted(&value).to_string().into(), object.mod_revision, 0).await?;
+        gateway.cluster.store.put(object.key, value.to_bytes().into(), object.mod_revision, 0).await?;
     } else {
         gateway.cluster.store.delete(object.key, object.mod_revision).await?;
     }

@@ -6,10 +6,10 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use kelson_generic::election::{ElectionStep, is_abandoned, next_step};
+use kelson_tree::{Value, json};
 use kelson_wire::kube::election::{LeaderElector, LeaseLost};
 use kelson_wire::kube::{ApiError, Client, Gvr};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::leases::delete_unchanged;
@@ -65,7 +65,7 @@ async fn conduct(server: &Weak<ServerState>, client: &Client) {
         let mut elections = BTreeMap::<_, Vec<Value>>::new();
         let mut outcomes = Vec::new();
         for candidate in candidates.storage.objects("") {
-            if is_abandoned(&candidate, SystemTime::now()) {
+            if is_abandoned(&(&candidate).into(), SystemTime::now()) {
                 outcomes.push(delete_unchanged(client, &CANDIDATES, &candidate).await);
                 continue;
             }
@@ -94,10 +94,11 @@ async fn advance(
     candidates: &[Value],
     mut lease: Value,
 ) -> Result<(), ApiError> {
-    match next_step(candidates, &lease, SystemTime::now()) {
+    let candidates: Vec<_> = candidates.iter().map(Into::into).collect();
+    match next_step(&candidates, &(&lease).into(), SystemTime::now()) {
         ElectionStep::Wait => {}
         ElectionStep::Ping(pinged) => {
-            for candidate in &pinged {
+            for candidate in &pinged.into_iter().map(Value::from).collect::<Vec<_>>() {
                 let name = metadata_text(candidate, "name");
                 client.update::<IgnoredAny>(&CANDIDATES, namespace, name, "", candidate).await?;
             }
@@ -107,7 +108,7 @@ async fn advance(
             client.create::<IgnoredAny>(&Gvr::LEASES, namespace, &lease).await?;
         }
         ElectionStep::Decide(spec) => {
-            lease["spec"] = spec;
+            lease["spec"] = spec.into();
             client.update::<IgnoredAny>(&Gvr::LEASES, namespace, name, "", &lease).await?;
         }
     }

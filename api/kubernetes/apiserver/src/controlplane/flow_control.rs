@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::{Method, Request, header};
 use kelson_common::strconv::parse_bool;
 use kelson_generic::flow::ADJUSTMENT_INTERVAL;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
 use kelson_wire::url::format_url;
-use serde_json::{Value, json};
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::default_objects::{self, FLOW_CONTROL_GROUP, dangling_condition};
@@ -55,7 +55,7 @@ fn configure(server: &ServerState, resources: &[Arc<Served>; 2]) {
                 objects.push(mandatory.clone());
             }
         }
-        objects
+        objects.iter().map(Into::into).collect::<Vec<_>>()
     });
     flow.configure(&levels, &schemas);
 }

@@ -4,9 +4,9 @@ use std::sync::Weak;
 use std::time::SystemTime;
 
 use kelson_generic::election::is_expired;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{ApiError, Client, Gvr, timestamp};
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
 
 use crate::cluster::identity::{COMPONENT, lease_name};
 use crate::object::metadata_text;
@@ -24,7 +24,7 @@ pub(super) async fn delete_unchanged(client: &Client, gvr: &Gvr, object: &Value)
         return Ok(());
     }
     let options = json!({"preconditions": {"resourceVersion": field("resourceVersion")}});
-    client.delete(gvr, field("namespace"), field("name"), &options).await
+    client.delete(gvr, field("namespace"), field("name"), &options.into()).await
 }
 
 /// Renews the Lease, and deletes those of servers that have ended, for as long as the gateway lives.
@@ -47,7 +47,7 @@ pub async fn keep_identity(server: Weak<ServerState>) {
         lease["spec"] = json!({"holderIdentity": holder, "leaseDurationSeconds": LEASE_SECONDS, "renewTime": renewed});
         // An update creates an absent Lease.
         let mut outcome = client.update::<IgnoredAny>(&Gvr::LEASES, NAMESPACE, &name, "", &lease).await.map(drop);
-        others.retain(|lease| lease["metadata"]["labels"][LABEL] == COMPONENT && is_expired(lease, now));
+        others.retain(|lease| lease["metadata"]["labels"][LABEL] == COMPONENT && is_expired(&lease.into(), now));
         for lease in &others {
             outcome = outcome.and(delete_unchanged(&client, &Gvr::LEASES, lease).await);
         }

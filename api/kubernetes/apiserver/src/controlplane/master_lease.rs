@@ -8,11 +8,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use kelson_tree::{Value, json};
 use kelson_wire::store::{ListOptions, Written};
-use serde_json::{Value, json};
 
 use super::publish::publish;
-use crate::key_order::sorted;
 use crate::server::ServerState;
 use crate::{Config, Error, peers};
 
@@ -40,7 +39,7 @@ pub async fn renew(gateway: &ServerState) -> Result<(), Error> {
     });
     let expected = gateway.cluster.store.get(key(config)).await?.object.map_or(0, |object| object.mod_revision);
     // Only a predecessor on the same address can be in the way: the next renewal wins.
-    gateway.cluster.store.put(key(config), sorted(&value).to_string().into(), expected, lease).await?;
+    gateway.cluster.store.put(key(config), value.to_bytes().into(), expected, lease).await?;
     peers::announce(gateway, lease).await?;
     write_endpoints(gateway).await
 }

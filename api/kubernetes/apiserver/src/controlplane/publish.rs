@@ -1,11 +1,10 @@
 //! Writes of the objects that describe the API servers.
 
 use bytes::Bytes;
+use kelson_tree::Value;
 use kelson_wire::store::Written;
-use serde_json::Value;
 
 use crate::cluster::{ClusterState, system_fields};
-use crate::key_order::sorted;
 use crate::object::metadata_text;
 use crate::registry::{Resource, strategy};
 use crate::status::StatusError;
@@ -27,7 +26,7 @@ pub async fn publish(cluster: &ClusterState, resource: &Resource, mut value: Val
         let current = cluster.store.get(key.clone()).await?.object;
         let expected = current.as_ref().map_or(0, |object| object.mod_revision);
         let text = current.and_then(|object| protobuf::stored_json(&object.value).ok());
-        if let Some(old) = text.and_then(|text| serde_json::from_slice::<Value>(&text).ok()) {
+        if let Some(old) = text.and_then(|text| kelson_tree::parse(&text).ok()) {
             for field in ["uid", "creationTimestamp", "generation"] {
                 if let Some(kept) = old["metadata"].get(field) {
                     value["metadata"][field] = kept.clone();
@@ -38,7 +37,7 @@ pub async fn publish(cluster: &ClusterState, resource: &Resource, mut value: Val
                 return Ok(());
             }
         }
-        let written = cluster.store.put(key.clone(), sorted(&value).to_string().into(), expected, 0).await?;
+        let written = cluster.store.put(key.clone(), value.to_bytes().into(), expected, 0).await?;
         if matches!(written, Written::Done { .. }) {
             return Ok(());
         }

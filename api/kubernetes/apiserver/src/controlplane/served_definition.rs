@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kelson_schema::custom::status;
-use serde_json::Value;
+use kelson_kinds::custom::status;
+use kelson_tree::Value;
 use sha2::{Digest, Sha256};
 use tokio_util::sync::CancellationToken;
 
@@ -100,7 +100,12 @@ impl ServedDefinition {
         let stored = &versions.iter().find(|version| version.is_storage)?.resource;
         let storage = match cached {
             Some(cached) => cached.in_version(stored),
-            None => Storage::start(stored.clone(), gateway.cluster.store.clone(), &gateway.cluster.stores.prefix),
+            None => Storage::start(
+                stored.clone(),
+                gateway.cluster.store.clone(),
+                &gateway.cluster.stores.prefix,
+                &gateway.cluster.trees,
+            ),
         };
         let served = || versions.iter().filter(|version| version.is_served);
         let is_unreachable = served().next().is_some() && served().all(|one| is_unreachable(gateway, &one.resource));

@@ -3,11 +3,11 @@
 
 use std::sync::{Arc, Weak};
 
-use kelson_objects::Object;
-use kelson_objects::core::ConfigMap;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::ConfigMap;
+use kelson_tree::{Value, json};
 use kelson_wire::clock;
 use kelson_wire::kube::{BoxError, timestamp};
-use serde_json::{Value, json};
 
 use super::bootstrap::{after_pause, create};
 use crate::server::{ServerState, local};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kelson_schema::custom::{check_converted_entries, go_type};
+use kelson_kinds::custom::{check_converted_entries, go_type};
+use kelson_tree::{Map, Value, json};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
-use serde_json::{Map, Value, json};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use uuid::Uuid;
 
@@ -252,7 +252,7 @@ fn result(review: &mut Value) -> Result<Vec<Value>, String> {
     let message = text_at(response, "/result/message").to_owned();
     match (status.as_str(), message.as_str()) {
         ("Success", _) => match response["convertedObjects"].take() {
-            Value::Array(objects) => Ok(objects),
+            Value::Array(objects) => Ok(objects.into_vec()),
             _ => Ok(Vec::new()),
         },
         (status, "") => Err(format!("response.result.status was '{status}', not 'Success'")),
@@ -297,7 +297,7 @@ fn restore_metadata(original: &Value, converted: &mut Value) -> Result<(), Strin
         Some(other) => return Err(format!("invalid metadata of type {} in converted object", go_type(&other))),
         None => return Err("missing metadata in converted object".into()),
     };
-    let mut metadata: Map<String, Value> = original["metadata"].as_object().cloned().unwrap_or_default();
+    let mut metadata: Map = original["metadata"].as_object().cloned().unwrap_or_default();
     for field in ["labels", "annotations"] {
         match returned.get(field) {
             None | Some(Value::Null) => {

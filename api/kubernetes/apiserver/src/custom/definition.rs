@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelson_schema::custom::{Columns, CustomType, ScalePaths, strings};
-use kelson_schema::strategy::Strategy;
+use kelson_kinds::custom::{Columns, CustomType, ScalePaths, strings};
+use kelson_kinds::strategy::Strategy;
+use kelson_tree::Value;
 use serde::Deserialize;
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::conversion::WebhookConverter;
@@ -74,10 +74,13 @@ pub fn codec(definition: &Value, source: &Bytes, webhook: Option<Arc<WebhookConv
     let storage = versions.iter().find(|version| flag(version, "storage"))?;
     let types = versions.iter().zip(schemas(source)).map(|(version, schema)| {
         let has_status = version.pointer("/subresources/status").is_some();
-        let mut object =
-            CustomType::new(schema, has_status, Columns::parse(list_at(version, "/additionalPrinterColumns")));
+        let mut object = CustomType::new(
+            schema,
+            has_status,
+            Columns::parse(&list_at(version, "/additionalPrinterColumns").iter().map(Into::into).collect::<Vec<_>>()),
+        );
         object.preserves_unknown = flag(&definition["spec"], "preserveUnknownFields");
-        object.scale = version.pointer("/subresources/scale").map(ScalePaths::parse);
+        object.scale = version.pointer("/subresources/scale").map(ScalePaths::read);
         (api_version(definition, version), Arc::new(object))
     });
     let converter =

@@ -5,4 +5,4 @@ mod definition;
 
 pub use conversion::WebhookConverter;
 pub use definition::{codec, priority, resources};
-pub use kelson_schema::custom::{ListType, Schema, decode, finalizer_warnings, normalize_numbers};
+pub use kelson_kinds::custom::{ListType, Schema, decode, finalizer_warnings, normalize_numbers};

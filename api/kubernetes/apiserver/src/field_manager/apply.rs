@@ -1,8 +1,8 @@
 //! Server-side apply: the merged object, its conflicts, and the removal of fields that are no longer applied.
 
 use http::StatusCode;
+use kelson_tree::Value;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use super::managed::{Entry, ManagedFields, Manager, entries, take_entries};
 use super::merge::{field_set, merge, remove, with_parents};

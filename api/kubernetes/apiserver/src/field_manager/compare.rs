@@ -3,12 +3,11 @@
 use std::cmp::Ordering;
 use std::mem::discriminant;
 
-use serde_json::Value;
+use kelson_tree::{Text, Value};
 
 use super::merge::is_empty;
 use super::set::{FieldSet, field_element};
 use super::typed::{Merge, TypeRef};
-use crate::key_order::sorted;
 
 /// The differences between two values.
 #[derive(Clone, Debug, Default)]
@@ -19,11 +18,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    pub fn is_empty(&self) -> bool {
-        self.written.is_empty() && self.removed.is_empty()
-    }
-
-    fn attach(&mut self, element: impl Fn() -> String, below: Changes) {
+    fn attach(&mut self, element: impl Fn() -> Text, below: Changes) {
         self.written.attach(&element, below.written);
         self.removed.attach(&element, below.removed);
     }
@@ -31,7 +26,7 @@ impl Changes {
 
 /// Compares an old value with a new one.
 pub fn compare(old: &Value, new: &Value, ty: TypeRef<'_>) -> Changes {
-    differences(Some(&sorted(old)), Some(&sorted(new)), ty)
+    differences(Some(old), Some(new), ty)
 }
 
 fn differences(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Changes {
@@ -39,16 +34,28 @@ fn differences(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Cha
 }
 
 fn of_unequal(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>) -> Changes {
-    let mut found = Changes::default();
     let has = |merge: Merge| [old, new].into_iter().flatten().any(|value| ty.merge(value) == merge);
     let has_fields = has(Merge::Fields);
     let has_elements = has(Merge::Elements);
-    if has_fields {
-        members(old, new, ty, &mut found);
-    }
-    if has_elements {
-        elements(old, new, ty, &mut found);
-    }
+    let parts = || {
+        let mut found = Changes::default();
+        if has_fields {
+            members(old, new, ty, &mut found);
+        }
+        if has_elements {
+            elements(old, new, ty, &mut found);
+        }
+        found
+    };
+    // The fields of an added value depend on nothing but its type, so the pods of one template have the same nodes.
+    let added = new.filter(|_| old.is_none_or(Value::is_null) && (has_fields || has_elements));
+    let mut found = match added.and_then(|added| Some((added, ty.identity()?))) {
+        Some((added, ty)) => {
+            let written = FieldSet::of_node(&added.derive_once(ty, || parts().written.with_self().into_json()));
+            Changes { written, removed: FieldSet::default() }
+        }
+        None => parts(),
+    };
     match (old, new) {
         (None, _) => found.written.is_member = true,
         (_, None) => found.removed.is_member = true,
@@ -98,7 +105,7 @@ pub fn is_scalar(value: &Value) -> bool {
 
 /// An element of the old or the new list.
 struct KeyedElement<'a> {
-    key: String,
+    key: Text,
     is_new: bool,
     value: &'a Value,
 }
@@ -127,9 +134,9 @@ fn elements(old: Option<&Value>, new: Option<&Value>, ty: TypeRef<'_>, found: &m
 
 /// The keys of two sorted maps in their order, with the value that each map has.
 pub fn side_by_side<'a, T: 'a>(
-    left: impl Iterator<Item = (&'a String, &'a T)>,
-    right: impl Iterator<Item = (&'a String, &'a T)>,
-) -> impl Iterator<Item = (&'a String, Option<&'a T>, Option<&'a T>)> {
+    left: impl Iterator<Item = (&'a Text, &'a T)>,
+    right: impl Iterator<Item = (&'a Text, &'a T)>,
+) -> impl Iterator<Item = (&'a Text, Option<&'a T>, Option<&'a T>)> {
     let mut left = left.peekable();
     let mut right = right.peekable();
     std::iter::from_fn(move || {

@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
-use kelson_schema::versions::since;
-use serde_json::Value;
+use kelson_kinds::custom::Kind;
+use kelson_kinds::schema::Shape;
+use kelson_kinds::versions::since;
+use kelson_tree::Value;
 
 use super::set::shown;
 use super::typed::{Merge, TypeRef};
-use crate::patch::go_text;
-use crate::schema::Shape;
-use kelson_schema::custom::Kind;
+use kelson_kinds::patch::go_text;
 
 /// Problems that are reported at most.
 const MAX_PROBLEMS: usize = 100;

@@ -1,6 +1,6 @@
 //! The annotation of client-side apply, which lets kubectl move to server-side apply and back.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::compare::compare;
 use super::configuration;

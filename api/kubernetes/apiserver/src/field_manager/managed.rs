@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use serde_json::{Map, Value, json};
+use kelson_kinds::validate::read::text;
+use kelson_kinds::validate::{Errors, Path};
+use kelson_tree::{Map, Value, json};
 
 use super::compare::Changes;
 use super::set::{FieldSet, go_json};
 use crate::registry::{ObjectType, Resource};
-use crate::validate::read::text;
-use crate::validate::{Errors, Path};
 
 /// The member of `metadata`.
 const MEMBER: &str = "managedFields";

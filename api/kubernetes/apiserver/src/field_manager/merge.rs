@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use serde_json::{Map, Value};
+use kelson_kinds::versions;
+use kelson_tree::{Fact, Map, Mark, Text, Value};
 
 use super::set::{FieldSet, field_element};
 use super::typed::{Merge, TypeRef};
@@ -29,23 +30,23 @@ pub fn merge(live: &Value, config: &Value, ty: TypeRef<'_>) -> Value {
 
 /// Elements of the configuration keep its order; those of the live list alone stay near their neighbours.
 fn merge_elements(live: &[Value], config: &[Value], ty: TypeRef<'_>) -> Vec<Value> {
-    let keys = |list: &[Value]| -> Vec<String> { list.iter().map(|value| ty.path_element(value)).collect() };
+    let keys = |list: &[Value]| -> Vec<Text> { list.iter().map(|value| ty.path_element(value)).collect() };
     let left = keys(live);
     let right = keys(config);
-    let in_config: HashSet<&String> = right.iter().collect();
+    let in_config: HashSet<&Text> = right.iter().collect();
     // Elements with the same key have no identity: the configuration replaces all of them.
-    let mut in_live: HashMap<&String, &Value> = HashMap::new();
+    let mut in_live: HashMap<&Text, &Value> = HashMap::new();
     for (key, value) in left.iter().zip(live) {
         in_live.entry(key).and_modify(|first| *first = &Value::Null).or_insert(value);
     }
     let element = ty.element();
-    let merged = |key: &String, value: &Value| match in_live.get(key) {
+    let merged = |key: &Text, value: &Value| match in_live.get(key) {
         Some(live) => merge(live, value, element),
         None => value.clone(),
     };
     let mut shared = right.iter().filter(|key| in_live.contains_key(*key));
     let mut next_shared = shared.next();
-    let mut done: HashSet<&String> = HashSet::new();
+    let mut done: HashSet<&Text> = HashSet::new();
     let mut result = Vec::with_capacity(live.len().max(config.len()));
     let mut l = 0;
     let mut r = 0;
@@ -95,8 +96,8 @@ pub fn is_empty(value: &Value) -> bool {
 }
 
 /// The elements of a list by their path elements. More than one element can have the same keys.
-pub fn by_key<'v>(list: Option<&'v Value>, ty: TypeRef<'_>) -> BTreeMap<String, Vec<&'v Value>> {
-    let mut elements: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
+pub fn by_key<'v>(list: Option<&'v Value>, ty: TypeRef<'_>) -> BTreeMap<Text, Vec<&'v Value>> {
+    let mut elements: BTreeMap<Text, Vec<&Value>> = BTreeMap::new();
     for value in list.and_then(Value::as_array).into_iter().flatten() {
         elements.entry(ty.path_element(value)).or_default().push(value);
     }
@@ -131,7 +132,7 @@ pub fn field_set(value: &Value, ty: TypeRef<'_>) -> FieldSet {
 pub fn remove(value: &Value, set: &FieldSet, ty: TypeRef<'_>) -> Value {
     let kept = |value: &Value, element: &str| match set.child(element) {
         Some(below) if below.is_member => None,
-        Some(below) => Some(remove(value, below, ty.below(element).0)),
+        Some(below) => Some(remove(value, &below, ty.below(element).0)),
         None => Some(value.clone()),
     };
     let left: Value = match (value, ty.merge(value)) {
@@ -149,21 +150,31 @@ pub fn remove(value: &Value, set: &FieldSet, ty: TypeRef<'_>) -> Value {
 
 /// The set with every named field on the way to a member.
 pub fn with_parents(mut set: FieldSet, ty: TypeRef<'_>) -> FieldSet {
-    for (element, child) in set.children_mut().filter(|(_, child)| child.has_children()) {
+    set.change_branches(|element, child| {
         let (below, is_named) = ty.below(element);
         *child = with_parents(std::mem::take(child), below);
         child.is_member |= is_named;
-    }
+    });
     set
 }
 
 /// Adapts a set to a schema in which lists or maps have become atomic: the owner of a part owns the whole.
 pub fn collapse_atomic(set: &mut FieldSet, ty: TypeRef<'_>) {
-    for (element, child) in set.children_mut().filter(|(_, child)| child.has_children()) {
-        match ty.below(element).0 {
-            TypeRef::Untyped => {}
-            below if below.is_atomic() => *child = FieldSet::LEAF,
-            below => collapse_atomic(child, below),
-        }
+    // What is below a node depends on its structure, or on that of its elements, and on the version.
+    let structure = ty
+        .structure()
+        .map(|own| 2 * own.position_in_schema())
+        .or_else(|| Some(2 * ty.element().structure()?.position_in_schema() + 1));
+    let context = structure.and_then(|structure| u16::try_from(structure).ok());
+    let mark =
+        context.map_or(Mark::NONE, |context| Mark::new(Fact::Granular, versions::current() << 16 | u32::from(context)));
+    if set.node().has_mark(mark) {
+        return;
     }
+    set.change_branches(|element, child| match ty.below(element).0 {
+        TypeRef::Untyped => {}
+        below if below.is_atomic() => *child = FieldSet::LEAF,
+        below => collapse_atomic(child, below),
+    });
+    set.node().set_mark(mark);
 }

@@ -14,7 +14,7 @@
 //! | `scale` | the operations for a `Scale` |
 
 mod apply;
-pub(crate) mod compare;
+mod compare;
 mod configuration;
 mod last_applied;
 pub(crate) mod managed;
@@ -34,6 +34,4 @@ pub(crate) use managed::{
 };
 pub(crate) use mutation::merge_configuration;
 pub(crate) use nulls::add_nulls;
-pub(crate) use reset::ResetFields;
-pub(crate) use typed::{Merge, TypeRef};
-pub(crate) use update::{FieldManager, SERVER_FIELDS, is_apply, record_bootstrap, record_own_status};
+pub(crate) use update::{FieldManager, is_apply, record_bootstrap, record_own_status};

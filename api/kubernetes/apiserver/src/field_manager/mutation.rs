@@ -1,11 +1,11 @@
 //! The configurations that mutating admission policies merge into objects. They have no manager.
 
-use serde_json::Value;
+use kelson_kinds::validate::Path;
+use kelson_tree::Value;
 
 use super::typed::TypeRef;
 use super::{configuration, merge};
 use crate::registry::Resource;
-use crate::validate::Path;
 
 /// Atomic values that an error names at most.
 const MAX_NAMED: usize = 100;

@@ -1,6 +1,6 @@
 //! The members that kube-apiserver has as null, and that stored objects leave out.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::typed::TypeRef;
 use crate::registry::Resource;

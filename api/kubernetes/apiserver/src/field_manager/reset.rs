@@ -1,7 +1,7 @@
 //! The fields that an endpoint resets instead of writing them. The manager of a request never gets these.
 
-use kelson_schema::features::{self, Gate};
-use kelson_schema::versions;
+use kelson_kinds::features::{self, Gate};
+use kelson_kinds::versions;
 
 use crate::registry::{ObjectType, Resource, Subresource};
 

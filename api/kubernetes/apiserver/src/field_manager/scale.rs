@@ -1,6 +1,7 @@
 //! The entries of a `Scale`: those of its object that have the number of replicas.
 
-use serde_json::Value;
+use kelson_kinds::schema;
+use kelson_tree::Value;
 
 use super::managed::{Entry, ManagedFields, Manager, entries, take_entries};
 use super::set::FieldSet;
@@ -10,7 +11,6 @@ use super::versions::Versions;
 use crate::nesting::MAX_STORED;
 use crate::registry::{Resource, Subresource};
 use crate::request::ApiRequest;
-use crate::schema;
 
 const SCALE_VERSION: &str = "autoscaling/v1";
 

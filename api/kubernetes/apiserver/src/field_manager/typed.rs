@@ -2,15 +2,15 @@
 
 use std::sync::LazyLock;
 
-use kelson_schema::custom::Kind;
-use kelson_schema::versions;
-use serde_json::{Map, Value};
+use kelson_kinds::custom::Kind;
+use kelson_kinds::schema::{self, Field, ListKind, Shape, Type};
+use kelson_kinds::validate::zero_value;
+use kelson_kinds::versions;
+use kelson_tree::{Map, Text, Value};
 
-use super::set::go_json;
+use super::set::{go_json, is_plain};
 use crate::custom;
 use crate::registry::{ObjectType, Resource};
-use crate::schema::{self, Field, ListKind, Shape, Type};
-use crate::validate::zero_value;
 
 static OBJECT_META: LazyLock<Option<&'static Type>> = LazyLock::new(|| schema::structure("meta", "ObjectMeta"));
 
@@ -42,6 +42,18 @@ impl<'a> TypeRef<'a> {
             ObjectType::BuiltIn(ty) => TypeRef::Struct(ty),
             ObjectType::Custom(object) => TypeRef::CustomRoot(object.schema()),
         }
+    }
+
+    /// Differs for all built-in types, in all versions of Kubernetes. `None` for the types of custom resources, which can
+    /// change.
+    pub fn identity(self) -> Option<(usize, u32)> {
+        let (address, variant) = match self {
+            TypeRef::Struct(ty) => (std::ptr::from_ref(ty).addr(), 0),
+            TypeRef::Field(field) => (std::ptr::from_ref(field).addr(), 1),
+            TypeRef::Shape(shape) => (std::ptr::from_ref(shape).addr(), 2),
+            _ => return None,
+        };
+        Some((address, versions::current() << 2 | variant))
     }
 
     /// The structure that the type is.
@@ -151,15 +163,15 @@ impl<'a> TypeRef<'a> {
     /// The value of an absent key field in an element of this type.
     fn default_key(self, name: &str) -> Option<Value> {
         match self.member(name).0 {
-            TypeRef::Field(field) => field.default.clone().or_else(|| {
+            TypeRef::Field(field) => field.default.as_ref().map(Value::from).or_else(|| {
                 let is_reference = self.structure().is_some_and(|ty| ty.name == "LocalObjectReference");
                 (!field.optional && (field.keep || is_reference)).then(|| zero_value(&field.shape))
             }),
             TypeRef::Custom(schema) => {
                 /// Longest default that identifies elements, in bytes. The path of each element has a copy.
                 const MAX_KEY: usize = 256;
-                let is_short = |value: &&Value| value.as_str().is_none_or(|text| text.len() <= MAX_KEY);
-                schema.default.as_deref().filter(is_short).cloned()
+                let is_short = |value: &&serde_json::Value| value.as_str().is_none_or(|text| text.len() <= MAX_KEY);
+                schema.default.as_deref().filter(is_short).map(Value::from)
             }
             _ => None,
         }
@@ -177,21 +189,20 @@ impl<'a> TypeRef<'a> {
     }
 
     /// The path element of an element in a list that is merged by its elements.
-    pub fn path_element(self, value: &Value) -> String {
-        let is_plain = |text: &&str| text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-./_".contains(&byte));
+    pub fn path_element(self, value: &Value) -> Text {
         if let TypeRef::Field(Field { list: ListKind::Map(keys), .. }) = self
             && let [key] = keys[..]
-            && let Some(text) = value[key].as_str().filter(is_plain)
+            && let Some(text) = value[key].as_str().filter(|text| is_plain(text))
         {
-            return ["k:{\"", key, "\":\"", text, "\"}"].concat();
+            return Text::concat(&["k:{\"", key, "\":\"", text, "\"}"]);
         }
         let keys = self.keys();
         if keys.is_empty() {
-            return format!("v:{}", go_json(value));
+            return format!("v:{}", go_json(value)).into();
         }
         let found = |key: &str| value.get(key).cloned().or_else(|| self.element().default_key(key));
-        let found: Map<String, Value> = keys.into_iter().filter_map(|key| Some((key.into(), found(key)?))).collect();
-        format!("k:{}", go_json(&Value::Object(found)))
+        let found: Map = keys.into_iter().filter_map(|key| Some((key, found(key)?))).collect();
+        format!("k:{}", go_json(&Value::Object(found))).into()
     }
 
     /// The type of the value at a path element, and whether the schema names it.

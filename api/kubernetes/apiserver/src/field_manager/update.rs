@@ -3,9 +3,10 @@
 use std::sync::LazyLock;
 
 use http::{Method, header};
-use kelson_schema::versions::since;
+use kelson_kinds::validate;
+use kelson_kinds::versions::since;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
 
 use super::compare::{Changes, compare};
 use super::managed::{MAX_NAME, ManagedFields, Manager, entries, is_printable, is_reset, put_entries, take_entries};
@@ -13,10 +14,10 @@ use super::reset::{self, ResetFields};
 use super::set::FieldSet;
 use super::typed::TypeRef;
 use super::versions::{VersionSource, Versions};
+use crate::nesting;
 use crate::registry::{Resource, Subresource};
 use crate::request::{ApiRequest, negotiation};
 use crate::status::ApiResult;
-use crate::{nesting, validate};
 
 /// The manager of the API server's own writes.
 const API_SERVER: &str = "kube-apiserver";
@@ -122,7 +123,7 @@ impl<'a> FieldManager<'a> {
             }
         }
         // Entries are some levels deeper than their fields, which may be at the limit.
-        if entries(new).is_some_and(|list| nesting::depth(list) + 2 > nesting::MAX_STORED) {
+        if entries(new).is_some_and(|list| list.depth() + 2 > nesting::MAX_STORED) {
             take_entries(new);
         }
     }

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kelson_tree::Value;
 use kelson_wire::kube::GroupVersion;
-use serde_json::Value;
 
 use super::managed::ManagedFields;
 use super::merge::collapse_atomic;

@@ -1,8 +1,8 @@
 //! Decisions and extreme values from the bytes of a fuzzer.
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
-use crate::schema::{Shape, Type};
+use kelson_kinds::schema::{Shape, Type};
 
 const INTEGERS: [i64; 14] = [
     0,
@@ -96,7 +96,7 @@ impl Choices<'_> {
 
     /// Changes one value somewhere in a structure, and creates what is missing on the way there.
     pub fn change(&mut self, value: &mut Value, ty: Option<&'static Type>) {
-        let present: Vec<String> = value.as_object().into_iter().flatten().map(|(name, _)| name.clone()).collect();
+        let present: Vec<String> = value.as_object().into_iter().flatten().map(|(name, _)| name.into()).collect();
         let name = match ty.filter(|ty| !ty.fields.is_empty()) {
             _ if !present.is_empty() && self.one_in(2) => self.pick(&present).clone(),
             Some(ty) if !self.one_in(32) => self.pick(&ty.fields).name.to_string(),

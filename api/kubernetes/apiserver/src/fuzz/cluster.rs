@@ -8,9 +8,9 @@ use std::sync::{Arc, Once};
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt;
+use kelson_tree::{Value, json};
 use kelson_wire::model::ModelStore;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 
 use super::choices::Choices;

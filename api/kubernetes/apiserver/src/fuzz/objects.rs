@@ -1,6 +1,6 @@
 //! Valid objects for the fuzzer to change.
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 /// The name of the objects.
 pub const NAME: &str = "fuzz";

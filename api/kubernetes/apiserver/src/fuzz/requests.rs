@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use http::{Method, Request};
-use serde_json::{Value, json};
+use kelson_kinds::schema::{self, Type};
+use kelson_tree::{Value, json};
 
 use super::choices::Choices;
 use super::objects::{self, NAME};
 use crate::protobuf;
 use crate::registry::{Resource, Subresource};
 use crate::request::negotiation::PROTOBUF;
-use crate::schema::{self, Type};
 
 const JSON: &str = "application/json";
 /// The forms of a response.
@@ -117,7 +117,7 @@ fn changed(choices: &mut Choices<'_>, mut object: Value, ty: Option<&'static Typ
 }
 
 fn yaml(object: &Value) -> Vec<u8> {
-    kelson_common::yaml::from_json(object).unwrap_or_default()
+    kelson_common::yaml::from_json(&object.into()).unwrap_or_default()
 }
 
 /// A changed object in one of the encodings.

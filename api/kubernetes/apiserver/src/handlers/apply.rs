@@ -1,8 +1,9 @@
 //! Server-side apply of a configuration.
 
 use http::StatusCode;
-use kelson_schema::versions;
-use serde_json::Value;
+use kelson_kinds::validate;
+use kelson_kinds::versions;
+use kelson_tree::Value;
 
 use super::decode::{self, FieldValidation};
 use super::prepare_update::{check_name, decoder_message, set_version};
@@ -13,7 +14,6 @@ use crate::object::metadata_text;
 use crate::registry::strategy;
 use crate::request::ApiRequest;
 use crate::status::{Answer, ApiResult, StatusError};
-use crate::validate;
 
 /// Attempts against others that create or delete the same object.
 const MAX_ATTEMPTS: usize = 16;
@@ -45,7 +45,7 @@ pub async fn apply(request: &ApiRequest<'_>) -> Answer {
         })
         .await;
         match updated {
-            Ok(outcome) => return encode::updated(request, &outcome).await,
+            Ok(outcome) => return encode::written(request, StatusCode::OK, &outcome).await,
             Err(error) if error.code() == StatusCode::NOT_FOUND && request.target.subresource.is_none() => {}
             Err(error) => return Err(error),
         }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use http::StatusCode;
+use kelson_tree::json;
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::Object;
-use serde_json::json;
 
 use super::{encode, list};
 use crate::cache::Entry;

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use http::StatusCode;
-use kelson_schema::features::{self, Gate};
+use kelson_kinds::features::{self, Gate};
 use kelson_wire::store::{ListOptions, Object, StoreError};
 
 use crate::cache::Entry;

@@ -2,31 +2,24 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use kelson_schema::versions;
-use serde_json::Value;
+use kelson_kinds::defaults;
+use kelson_kinds::versions;
+use kelson_tree::Value;
 
 use super::{decode, encode, metadata_repair};
-use crate::admission::{self, Attributes, Operation};
+use crate::admission::{self, Attributes};
 use crate::auth::rbac::escalation;
 use crate::cluster::system_fields::{self, MAX_NAMES, generate_name};
-use crate::cluster::{WriteResult, serialize_apart};
-use crate::fast_path::{flat_writes, managed_fields, repeated_pod};
 use crate::field_manager::{self, FieldManager};
 use crate::object::{check_depth, metadata_mut, metadata_text, new_uid};
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{Answer, ApiResult, Cause, StatusError};
-use crate::{defaults, json_scan, kinds};
+use crate::{json_scan, kinds};
 
 /// `POST` to a collection.
 pub async fn create(request: &ApiRequest<'_>) -> Answer {
-    if let Some(created) = repeated_pod::create(request).await? {
-        return Ok(created);
-    }
     decode::check_options(request)?;
-    if let Some(created) = flat_writes::create_event(request).await? {
-        return Ok(created);
-    }
     Box::pin(insert(request, decode::decode(request)?)).await
 }
 
@@ -35,7 +28,6 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
     let resource = request.resource();
     let namespace = request.target.namespace.as_str();
     let dry_run = request.query.dry_run()?;
-    let inputs = repeated_pod::inputs(request);
     let is_post = request.parts.method == Method::POST;
     if !is_post {
         // An update or an apply has found the object absent.
@@ -52,18 +44,9 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
     let served = &request.target.served;
     let inherits_labels = defaults::inherits_labels(&value);
     decode::add_defaults(served, &mut value)?;
-    // The entries are written as text unless something reads them before the object is stored.
-    let is_partial = !dry_run
-        && field_manager::entries(&value).is_none()
-        && !field_manager::is_apply(request)
-        && managed_fields::stay_text(request, Operation::Create);
-    let mut entries = None;
     if !field_manager::is_apply(request) {
         metadata_repair::deduplicate_owners(request, &mut value);
-        match is_partial {
-            true => entries = managed_fields::record(request, None, None, &value),
-            false => FieldManager::of(request).update(None, &mut value),
-        }
+        FieldManager::of(request).update(None, &mut value);
     }
     if !served.is_stored() {
         decode::check_skipped_conversion(request, None, &value)?;
@@ -71,8 +54,6 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
         strategy::add_defaults(resource, &mut value);
     }
     let mut attributes = Attributes::create(request, &value, dry_run);
-    attributes.is_partial = is_partial;
-    attributes.entries.clone_from(&entries);
     metadata_repair::mutate(&mut attributes, &mut value).await?;
     system_fields::stamp(resource, &mut value)?;
     if inherits_labels {
@@ -124,31 +105,14 @@ pub async fn insert(request: &ApiRequest<'_>, mut value: Value) -> Answer {
             return Err(StatusError::plain(message));
         }
         let key = Bytes::from(resource.key(namespace, &name));
-        let text = serialize_apart(&value, entries.as_deref(), resource, request.cluster.config.max_body);
-        let repeatable = inputs.filter(|_| generated).zip(text.as_ref().ok());
-        let mut model = repeatable.and_then(|(inputs, text)| repeated_pod::model(request, inputs, &value, text));
-        if text.is_ok() && !kinds::is_read_after_write(resource) {
-            value = Value::Null;
-        }
-        let mut written = match &text {
-            Ok(text) => request.cluster.put_new(resource, key.clone(), text.clone()).await,
-            Err(failure) => Err(failure.clone()),
-        };
-        if !matches!(written, Ok(Some(_))) {
-            metadata_repair::restore_tree(&mut value, &text, entries.as_deref());
-        }
-        if written.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut value, &mut entries)) {
-            model = None;
+        let mut written = request.cluster.write_new(resource, key.clone(), &value).await;
+        if written.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut value)) {
             written = Box::pin(request.cluster.write_new(resource, key, &value)).await;
         }
         match written {
-            Ok(Some(WriteResult { bytes, revision, .. })) => {
+            Ok(Some(result)) => {
                 claims.keep(request.cluster, &Value::Null, Some(&value)).await;
-                if let Some(model) = model {
-                    repeated_pod::remember(request, *model);
-                }
-                kinds::wait_applied(request, revision).await;
-                return encode::stored(request, StatusCode::CREATED, &bytes, revision);
+                return encode::written(request, StatusCode::CREATED, &result).await;
             }
             Ok(None) => {
                 claims.undo(request.cluster).await;

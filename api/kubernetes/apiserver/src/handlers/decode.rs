@@ -1,16 +1,19 @@
 //! From the options and the body of a write to an object in the requested version, and from there to the stored one.
 
+use std::hash::BuildHasher;
 use std::sync::atomic::Ordering;
 
 use http::Method;
-use serde_json::{Value, json};
+use kelson_kinds::validate;
+use kelson_kinds::validate::{Errors, Path};
+use kelson_tree::{Value, json};
+use rustc_hash::FxBuildHasher;
 
 use crate::object::metadata_text;
 use crate::registry::{ObjectType, Resource, Served, strategy};
 use crate::request::{ApiRequest, negotiation};
 use crate::status::{ApiResult, Cause, FailureClass, StatusError};
-use crate::validate::{Errors, Path};
-use crate::{admission, field_manager, kinds, validate};
+use crate::{admission, field_manager, kinds};
 
 /// Reads an object of the resource's kind from the body and normalizes it. What is odd about it becomes a warning.
 ///
@@ -37,7 +40,7 @@ pub(super) fn read(request: &ApiRequest<'_>, old: &Value) -> ApiResult<(Value, V
     let (mut value, mut warnings) = if validation == FieldValidation::Ignore {
         (negotiation::decode(&request.parts.headers, request.body)?, Vec::new())
     } else {
-        strategy::parse(&request.parts.headers, request.body)?
+        parse(request)?
     };
     let served = &request.target.served;
     check_kind(&served.resource, &mut value)?;
@@ -53,6 +56,26 @@ pub(super) fn read(request: &ApiRequest<'_>, old: &Value) -> ApiResult<(Value, V
         return Err(StatusError::bad_request(strategy::cannot_be_handled(&served.resource, &why)));
     }
     Ok((value, warnings))
+}
+
+/// Parses the body beside what it resembles: the object that it replaces, or the last pod from the same body.
+fn parse(request: &ApiRequest<'_>) -> ApiResult<(Value, Vec<String>)> {
+    let ApiRequest { cluster, target, body, .. } = request;
+    let parse = |model: Option<&Value>| strategy::parse(&request.parts.headers, body, model.unwrap_or_default());
+    if request.parts.method == Method::PUT {
+        return parse(request.cache().get(&target.key()).and_then(|entry| entry.tree()).as_ref());
+    }
+    if !target.resource().is("", "pods") {
+        return parse(None);
+    }
+
+    let name = FxBuildHasher.hash_one(body);
+    let parsed = parse(cluster.trees.model(name).as_ref())?;
+    // Only controllers repeat a body. Any other would be copied for nothing when it is changed.
+    if parsed.0["metadata"].get("ownerReferences").is_some() {
+        cluster.trees.set_model(name, &parsed.0, body.len());
+    }
+    Ok(parsed)
 }
 
 /// [`strategy::normalize`] for an object of the requested version that the client has written or patched. `old` is the
@@ -104,11 +127,11 @@ pub(super) fn check_skipped_conversion(request: &ApiRequest<'_>, stored: Option<
     let loses_fields = |object: &Value, from: &str, to: &str| {
         let Some((own, other)) = codec.object_type(from).zip(codec.object_type(to)) else { return false };
         let mut complete = object.clone();
-        own.prune_converted(&mut complete);
-        own.apply_defaults(&mut complete);
+        own.prune_unknown(&mut complete);
+        own.add_defaults(&mut complete);
         let mut converted = complete.clone();
-        other.prune_converted(&mut converted);
-        own.apply_defaults(&mut converted);
+        other.prune_unknown(&mut converted);
+        own.add_defaults(&mut converted);
         converted != complete
     };
     let old: Value = stored.and_then(|text| serde_json::from_slice(text).ok()).unwrap_or_default();

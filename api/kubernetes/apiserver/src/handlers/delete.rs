@@ -1,16 +1,14 @@
 //! Deleting objects: at once, gracefully, or once their finalizers are gone.
 
-use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http::StatusCode;
+use kelson_tree::Value;
 use kelson_wire::store::{BackendError, Object, StoreError, Written};
-use serde_json::Value;
 
 use super::deletion_marks::{DeletionMarks, positive};
 use super::{encode, list, unsafe_delete};
 use crate::admission::{self, Attributes, Operation};
-use crate::cluster::{ClusterState, CurrentObject, serialize};
-use crate::fast_path::{FastPath, deletion};
+use crate::cluster::{ClusterState, CurrentObject, Encoded, serialize};
 use crate::kinds::{self, DeletionStep, GraceInputs};
 use crate::object::metadata_text;
 use crate::registry::Resource;
@@ -26,10 +24,11 @@ const MARK_BYTES: usize = 1024;
 
 /// How far a deletion got.
 pub(crate) struct Deleted {
-    /// The object as it is now, or as it last was.
-    pub bytes: Bytes,
+    /// The object as it is now, or as it last was. The text of one that is not changed is in the encoding of the store.
+    pub object: Encoded,
     pub revision: i64,
-    pub uid: String,
+    /// Whether the store was changed.
+    is_written: bool,
     /// Whether it is gone.
     pub gone: bool,
 }
@@ -60,9 +59,11 @@ pub async fn delete(request: &ApiRequest<'_>) -> Answer {
     let code =
         if !deleted.gone && options.orphan_dependents == Some(false) { StatusCode::ACCEPTED } else { StatusCode::OK };
     if deleted.gone && !target.served.resource.strategy.returns_deleted {
-        return Ok(encode::success(request, code, &deleted.uid));
+        return Ok(encode::success(request, code, metadata_text(&deleted.object.tree, "uid")));
     }
-    encode::stored(request, code, &deleted.bytes, deleted.revision)
+    let Deleted { object, revision, .. } = &deleted;
+    encode::brief(request, code, &object.tree, *revision)
+        .map_or_else(|| encode::stored(request, code, &object.text, *revision), Ok)
 }
 
 /// `DELETE` of a collection, narrowed by selectors.
@@ -101,15 +102,15 @@ pub(crate) async fn delete_object(
 ) -> ApiResult<Deleted> {
     cluster.urgency.note_deletion(tokio::time::Instant::now());
     let deletion = Deletion { cluster, resource, name, options, dry_run, request };
-    let mut current = match deletion.of_cached(namespace).await? {
+    let mut current = match Box::pin(deletion.of_cached(namespace)).await? {
         Some(Attempt::Done(deleted)) => return Ok(deleted),
-        Some(Attempt::Conflict(now)) => CurrentObject::parse(resource, now)?,
+        Some(Attempt::Conflict(now)) => CurrentObject::parse(cluster, resource, now)?,
         None => cluster.load(resource, namespace, name).await?,
     };
     for _ in 0..MAX_ATTEMPTS {
-        match Box::pin(deletion.of_tree(&current)).await? {
+        match Box::pin(deletion.attempt(&current)).await? {
             Attempt::Done(deleted) => return Ok(deleted),
-            Attempt::Conflict(now) => current = CurrentObject::parse(resource, now)?,
+            Attempt::Conflict(now) => current = CurrentObject::parse(cluster, resource, now)?,
         }
     }
     Err(StatusError::modified(resource, name))
@@ -133,22 +134,31 @@ enum Attempt {
 }
 
 impl Deletion<'_> {
-    /// The fast path. `None` for any other outcome than a write: it needs the object of the store.
+    /// An attempt on the object of the watch cache, whose revision guards the write. Any other outcome counts only if
+    /// the store still has the same revision. `None` if the cache cannot be asked.
     async fn of_cached(&self, namespace: &str) -> ApiResult<Option<Attempt>> {
-        let Some(request) = self.request.filter(|_| !self.dry_run) else { return Ok(None) };
-        let Some(plan) = deletion::plan(request, namespace, self.name, self.options) else { return Ok(None) };
-        let attempt = if plan.is_marked_first {
-            Box::pin(self.mark_and_remove(&plan.object, plan.result)).await?
-        } else {
-            self.write(&plan.object, plan.result, &plan.tree).await?
+        let storage = self.request.map(|request| &request.target.served.storage);
+        let storage = storage.filter(|storage| std::ptr::eq(&*storage.resource, self.resource));
+        let key = self.resource.key(namespace, self.name);
+        let cached = storage.and_then(|storage| CurrentObject::cached(self.cluster, storage, key.as_bytes(), None));
+        let Some(current) = cached else { return Ok(None) };
+        let outcome = self.attempt(&current).await;
+        let is_final = match &outcome {
+            Ok(Attempt::Done(deleted)) => deleted.is_written,
+            Ok(Attempt::Conflict(_)) => true,
+            // The write may have taken place.
+            Err(error) => error.code() == StatusCode::SERVICE_UNAVAILABLE,
         };
-        if matches!(attempt, Attempt::Done(_)) {
-            request.fast_paths.count(FastPath::Deletion);
+        if !is_final {
+            let now = self.cluster.store.get(current.object.key).await?.object;
+            if now.as_ref().is_none_or(|now| now.mod_revision != current.object.mod_revision) {
+                return self.conflict(now).map(Some);
+            }
         }
-        Ok(Some(attempt))
+        outcome.map(Some)
     }
 
-    async fn of_tree(&self, current: &CurrentObject) -> ApiResult<Attempt> {
+    async fn attempt(&self, current: &CurrentObject) -> ApiResult<Attempt> {
         let Deletion { cluster, resource, options, .. } = *self;
         let CurrentObject { object, value, .. } = current;
         let marks = DeletionMarks::of(value);
@@ -174,18 +184,18 @@ impl Deletion<'_> {
             }
         };
         let gone = matches!(step, DeletionStep::Remove);
-        let is_written = !matches!(step, DeletionStep::Leave);
-        let bytes = match step {
+        let is_written = !self.dry_run && !matches!(step, DeletionStep::Leave);
+        let last = match step {
             DeletionStep::Mark(marked) => {
                 serialize(&marked, resource, cluster.config.max_body.saturating_add(MARK_BYTES))?
             }
             DeletionStep::Remove if resource.strategy.graceful => {
                 serialize(&marks.last_state(resource).written_to(value)?, resource, usize::MAX)?
             }
-            DeletionStep::Remove | DeletionStep::Leave => object.value.clone(),
+            DeletionStep::Remove | DeletionStep::Leave => Encoded { tree: value.clone(), text: object.value.clone() },
         };
-        let planned = Deleted { bytes, revision: object.mod_revision, uid: uid.to_owned(), gone };
-        if self.dry_run || !is_written {
+        let planned = Deleted { object: last, revision: object.mod_revision, is_written, gone };
+        if !is_written {
             Ok(Attempt::Done(planned))
         } else if gone && marks.precede_removal(resource) {
             self.mark_and_remove(object, planned).await
@@ -224,7 +234,7 @@ impl Deletion<'_> {
             cluster.store.try_delete(key, expected).await?
         } else {
             let lease = cluster.lease_for(resource, object.lease).await?;
-            cluster.store.try_put(key, cluster.stored_form(resource, &planned.bytes), expected, lease).await?
+            cluster.put(resource, key, &planned.object, (expected, lease)).await?
         };
         match written {
             Written::Done { revision } => {
@@ -241,8 +251,8 @@ impl Deletion<'_> {
     /// kube-apiserver do. If the request ends in between, the next deletion or update removes the pod.
     async fn mark_and_remove(&self, object: &Object, planned: Deleted) -> ApiResult<Attempt> {
         let Deletion { cluster, resource, .. } = *self;
-        let last_state = cluster.stored_form(resource, &planned.bytes);
-        let written = cluster.store.try_put(object.key.clone(), last_state, object.mod_revision, object.lease).await;
+        let guard = (object.mod_revision, object.lease);
+        let written = cluster.put(resource, object.key.clone(), &planned.object, guard).await;
         let marked = match written {
             Ok(Written::Done { revision }) => revision,
             Ok(Written::Conflict { current: now, .. }) => return self.conflict(now),
@@ -259,8 +269,8 @@ impl Deletion<'_> {
                 Written::Done { revision } => return Ok(Attempt::Done(Deleted { revision, ..planned })),
                 Written::Conflict { current: now, .. } => now,
             };
-            let now = now.map(|now| CurrentObject::parse(resource, now)).transpose()?;
-            match now.filter(|now| metadata_text(&now.value, "uid") == planned.uid.as_str()) {
+            let now = now.map(|now| CurrentObject::parse(cluster, resource, now)).transpose()?;
+            match now.filter(|now| metadata_text(&now.value, "uid") == metadata_text(&planned.object.tree, "uid")) {
                 Some(changed) => expected = changed.object.mod_revision,
                 // Another request has removed it, and the name may belong to a new pod.
                 None => return Ok(Attempt::Done(Deleted { revision: marked, ..planned })),

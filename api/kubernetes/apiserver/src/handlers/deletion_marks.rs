@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use kelson_tree::Value;
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use crate::kinds::DeletionStep;
 use crate::object::{FOREGROUND, ORPHAN, metadata_mut, with_collector_finalizer};
@@ -14,7 +14,7 @@ use crate::status::ApiResult;
 
 /// The members that a deletion may change. An absent one is null.
 #[derive(Clone, PartialEq)]
-pub(crate) struct DeletionMarks {
+pub(super) struct DeletionMarks {
     grace: Value,
     end: Value,
     finalizers: Value,
@@ -49,7 +49,7 @@ impl DeletionMarks {
         let mut copy = object.clone();
         let metadata = metadata_mut(&mut copy)?;
         metadata.retain(|name, _| !DeletionMarks::NAMES.contains(&name.as_str()));
-        metadata.extend(self.members().map(|(name, value)| (name.to_owned(), value.clone())));
+        metadata.extend(self.members().map(|(name, value)| (name, value.clone())));
         Ok(copy)
     }
 
@@ -155,7 +155,7 @@ fn after(start: SystemTime, seconds: i64) -> SystemTime {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
     use crate::kinds::{self, GraceInputs};

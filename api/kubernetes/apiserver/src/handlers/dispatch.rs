@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use http::Method;
-use kelson_schema::versions;
+use kelson_kinds::versions;
 
 use super::{component_status, create, delete, get, list, patch, unsafe_delete, update, watch};
 use crate::registry::Subresource;
@@ -150,7 +150,7 @@ mod tests {
         let sizes = [
             size(run),
             size(create::create),
-            size(|request| create::insert(request, serde_json::Value::Null)),
+            size(|request| create::insert(request, kelson_tree::Value::Null)),
             size(binding::create),
             size(patch::patch),
             size(update::replace),

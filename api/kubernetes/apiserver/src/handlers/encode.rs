@@ -4,20 +4,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
+use kelson_kinds::table::{self, Include};
+use kelson_tree::Value;
 use kelson_wire::clock;
-use kelson_wire::kube::{Body, full};
-use serde_json::Value;
+use kelson_wire::kube::{Body, BriefResponse, full};
 
 use super::node_view;
 use super::nulls::Nulls;
 use crate::cache::Entry;
-use crate::cluster::WriteResult;
+use crate::cluster::{Encoded, WriteResult};
+use crate::object::metadata_text;
 use crate::registry::{Resource, Subresource, strategy};
 use crate::request::ApiRequest;
 use crate::request::negotiation::Form;
 use crate::status::{Answer, ApiResult, StatusError, response_with};
-use crate::table::{self, Include};
 use crate::{json_scan, kinds, protobuf};
 
 /// A stored object as the response.
@@ -29,27 +30,59 @@ pub fn stored(request: &ApiRequest<'_>, status: StatusCode, value: &Bytes, revis
     with_version(request, status, &value, revision)
 }
 
-/// [`stored`] for the JSON text of a built-in object that is known to have no resource version.
+/// The result of a write as the response, once it has taken effect. A removed object does not get the defaults of the
+/// storage version.
 ///
 /// # Errors
 /// As above.
-pub fn written(request: &ApiRequest<'_>, status: StatusCode, text: &[u8], revision: i64) -> Answer {
-    let splice = |at: usize| json_scan::splice_at(b"", text, (&(at..at), &(0..0)), revision, b"");
-    let spliced = json_scan::value_start(text, 0, "metadata").and_then(splice);
-    whole(request, status, spliced.ok_or_else(|| StatusError::internal("the object has no metadata"))?.text.into())
+pub(super) async fn written(request: &ApiRequest<'_>, status: StatusCode, result: &WriteResult) -> Answer {
+    let WriteResult { object: Encoded { tree, text }, revision, is_removed } = result;
+    kinds::wait_applied(request, *revision).await;
+    if let Some(response) = brief(request, status, tree, *revision) {
+        return Ok(response);
+    }
+    match tree.locate(&["metadata"]) {
+        _ if *is_removed => with_version(request, status, text, *revision),
+        Some(metadata) if request.resource().codec.is_none() && tree["metadata"].get("resourceVersion").is_none() => {
+            let spliced = json_scan::splice_at(b"", text, (&metadata, &(0..0)), *revision, b"");
+            whole(
+                request,
+                status,
+                spliced.ok_or_else(|| StatusError::internal("the object has no metadata"))?.text.into(),
+            )
+        }
+        _ => stored(request, status, text, *revision),
+    }
 }
 
-/// The result of an update as the response, once it has taken effect. A removed object does not get the defaults of
-/// the storage version.
-///
-/// # Errors
-/// As above.
-pub(super) async fn updated(request: &ApiRequest<'_>, result: &WriteResult) -> Answer {
-    kinds::wait_applied(request, result.revision).await;
-    if result.is_removed {
-        return with_version(request, StatusCode::OK, &result.bytes, result.revision);
+/// The identity of a written object as the response, if a client in this process reads no more. An audit event may
+/// need the whole response.
+pub(super) fn brief(
+    request: &ApiRequest<'_>,
+    status: StatusCode,
+    object: &Value,
+    revision: i64,
+) -> Option<Response<Body>> {
+    let is_asked = request.parts.extensions.get::<BriefResponse>().is_some() && request.accept.form == Form::Object;
+    if !is_asked || !request.target.served.is_stored() || request.cluster.is_audited() {
+        return None;
     }
-    stored(request, StatusCode::OK, &result.bytes, result.revision)
+    let mut text = Vec::with_capacity(256);
+    let mut append = |head: &str, value: &Value| {
+        text.extend_from_slice(head.as_bytes());
+        value.write(&mut text);
+    };
+    let metadata = &object["metadata"];
+    append(r#"{"apiVersion":"#, &object["apiVersion"]);
+    append(r#","kind":"#, &object["kind"]);
+    append(r#","metadata":{"name":"#, &metadata["name"]);
+    if let Some(namespace) = metadata.get("namespace") {
+        append(r#","namespace":"#, namespace);
+    }
+    append(r#","resourceVersion":"#, &itoa::Buffer::new().format(revision).into());
+    append(r#","uid":"#, &metadata_text(object, "uid").into());
+    text.extend_from_slice(b"}}");
+    Some(encoded(request, status, text.into()))
 }
 
 fn with_version(request: &ApiRequest<'_>, status: StatusCode, text: &Bytes, revision: i64) -> Answer {
@@ -72,7 +105,7 @@ pub fn entry(request: &ApiRequest<'_>, status: StatusCode, entry: &Entry) -> Ans
 /// 500 if it cannot be put into the form asked for.
 pub fn created(request: &ApiRequest<'_>, status: StatusCode, value: &Value) -> Answer {
     let resource = request.resource();
-    whole(request, status, resource.decode_text(crate::cluster::serialize(value, resource, usize::MAX)?))
+    whole(request, status, resource.decode_text(crate::cluster::serialize(value, resource, usize::MAX)?.text))
 }
 
 /// A finished object text as the response.
@@ -204,7 +237,7 @@ impl Rows {
     /// The beginning of a table, up to the first row; `metadata` is JSON text.
     pub fn head(&self, metadata: &str, has_columns: bool) -> Vec<u8> {
         let columns = match (has_columns, self.is_scale) {
-            (false, _) => &Value::Null,
+            (false, _) => &serde_json::Value::Null,
             (true, true) => table::columns("autoscaling", "scales"),
             (true, false) => self.gates.sync_scope(|| strategy::columns(&self.resource)),
         };

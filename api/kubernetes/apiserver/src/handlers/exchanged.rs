@@ -2,16 +2,16 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
-use serde_json::Value;
+use kelson_kinds::schema::{self, Type};
+use kelson_kinds::{defaults, validate};
+use kelson_tree::Value;
 
 use super::decode::{self, FieldValidation};
 use crate::cluster::system_fields;
 use crate::object::metadata_text;
 use crate::registry::strategy;
 use crate::request::{ApiRequest, negotiation};
-use crate::schema::{self, Type};
 use crate::status::{ApiResult, StatusError};
-use crate::{defaults, validate};
 
 /// The start of an `Eviction` in protobuf, up to its message: the magic number, the version and the kind.
 const EVICTION_V1: &[u8] = b"k8s\0\x0a\x15\x0a\x09policy/v1\x12\x08Eviction";
@@ -85,9 +85,11 @@ impl ExchangedKind {
 
 /// [`strategy::parse`] that also reads an `Eviction` of `policy/v1beta1` in protobuf, which has the fields of `v1`.
 fn parse(headers: &HeaderMap, body: &Bytes) -> ApiResult<(Value, Vec<String>)> {
-    let Some(message) = body.strip_prefix(EVICTION_V1BETA1) else { return strategy::parse(headers, body) };
+    let Some(message) = body.strip_prefix(EVICTION_V1BETA1) else {
+        return strategy::parse(headers, body, &Value::Null);
+    };
     let current = Bytes::from([EVICTION_V1, message].concat());
-    let (mut eviction, findings) = strategy::parse(headers, &current)?;
+    let (mut eviction, findings) = strategy::parse(headers, &current, &Value::Null)?;
     eviction["apiVersion"] = "policy/v1beta1".into();
     Ok((eviction, findings))
 }

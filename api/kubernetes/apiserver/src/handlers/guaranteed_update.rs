@@ -3,24 +3,21 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
+use kelson_kinds::validate;
+use kelson_tree::Value;
 use kelson_wire::store::{Object, Written};
-use serde_json::Value;
 
 use super::metadata_repair;
 use super::prepare_update::{check_preconditions, completes_deletion, prepare_update, restore_fixed};
 use crate::admission::{self, Attributes, Operation};
 use crate::auth::rbac::escalation;
-use crate::cluster::{CurrentObject, EntriesTest, MemberPath, WriteResult, serialize_apart};
-use crate::fast_path::FastPath;
-use crate::fast_path::managed_fields::{self, differ_by_times};
+use crate::cluster::{CurrentObject, Encoded, WriteResult, serialize};
 use crate::field_manager;
 use crate::kinds;
 use crate::object::metadata_mut;
 use crate::registry::{ObjectType, Subresource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
-use crate::{protobuf, validate};
 
 /// Attempts of one update at most. Each lost attempt is the success of another writer, and the deadline of the request
 /// usually comes first.
@@ -46,67 +43,44 @@ pub(crate) async fn guaranteed_update(
     subresource: Option<Subresource>,
     change: Change<'_>,
 ) -> ApiResult<WriteResult> {
-    update(request, subresource, None, &|_| false, &[], change).await
+    conditional_update(request, subresource, None, change).await
 }
 
-/// [`guaranteed_update`] for a replacement or a patch. If the new object names a `version`, `change` runs once.
+/// [`guaranteed_update`] whose new object may name a `version`. `change` then runs once.
 ///
-/// `managedFields` stay text if `keeps_entries` says that the request does not change them, and nothing else needs
-/// their tree. `change` then returns an object without entries, in the stored version and with its defaults. In
-/// the first attempt, the `unread` members may stay text too.
+/// It begins with the object of the watch cache, if there is one, whose revision guards the write. Any other outcome
+/// counts only if the store still has the same revision.
 ///
 /// # Errors
 /// As above.
-pub(super) async fn recorded_update(
-    request: &ApiRequest<'_>,
-    version: Option<&str>,
-    keeps_entries: EntriesTest<'_>,
-    unread: &[MemberPath],
-    change: Change<'_>,
-) -> ApiResult<WriteResult> {
-    let is_stored = request.target.served.is_stored();
-    let stays_text =
-        |entries: &str| is_stored && managed_fields::stay_text(request, Operation::Update) && keeps_entries(entries);
-    update(request, request.target.subresource, version, &stays_text, unread, change).await
-}
-
-/// Begins with the object of the watch cache, if there is one. Its revision guards the write. Any other outcome counts
-/// only if the store still has the same revision.
-async fn update(
+pub(super) async fn conditional_update(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
     version: Option<&str>,
-    stays_text: EntriesTest<'_>,
-    unread: &[MemberPath],
     change: Change<'_>,
 ) -> ApiResult<WriteResult> {
     let target = &request.target;
     let cluster = request.cluster;
     let resource = &**target.resource();
     let wanted = version.map(|version| version.parse().unwrap_or(0));
-    let cached = CurrentObject::cached(&target.served.storage, &target.key(), wanted, stays_text, unread);
+    let cached = CurrentObject::cached(cluster, &target.served.storage, &target.key(), wanted);
     let mut is_cached = cached.is_some();
     let mut current = match cached {
         Some(cached) => cached,
         None => {
             let stored = cluster.store.get(target.key()).await?.object;
             let stored = stored.ok_or_else(|| StatusError::not_found(resource, &target.name))?;
-            CurrentObject::parse_apart(resource, stored, stays_text)?
+            CurrentObject::parse(cluster, resource, stored)?
         }
     };
     for number in 1..=MAX_ATTEMPTS {
-        let outcome = attempt(request, subresource, &mut current, &mut *change).await;
+        let outcome = attempt(request, subresource, &current, &mut *change).await;
         let settled = match outcome {
             Ok(Outcome::Written(result)) => return Ok(result),
             Ok(Outcome::Conflict(now)) => Err(now),
             Ok(Outcome::Unwritten(result)) => Ok(Ok(result)),
             // The write may have taken place, and must not be repeated on its own result.
             Err(error) if error.code() == http::StatusCode::SERVICE_UNAVAILABLE => return Err(error),
-            // A refusal can quote the object.
-            Err(error) if !current.unread.is_empty() && error.code().is_client_error() => {
-                current = CurrentObject::parse_apart(resource, current.object, stays_text)?;
-                continue;
-            }
             Err(error) => Ok(Err(error)),
         };
         let mut now = match settled {
@@ -129,7 +103,7 @@ async fn update(
         if version.is_some() {
             return Err(StatusError::modified(resource, &target.name));
         }
-        (current, is_cached) = (CurrentObject::parse_apart(resource, now, stays_text)?, false);
+        (current, is_cached) = (CurrentObject::parse(cluster, resource, now)?, false);
     }
     Err(StatusError::modified(resource, &target.name))
 }
@@ -142,11 +116,11 @@ enum Outcome {
     Conflict(Option<Object>),
 }
 
-/// Makes the new object and writes it if the store still has the current one, whose tree it may drop.
+/// Makes the new object and writes it if the store still has the current one.
 async fn attempt(
     request: &ApiRequest<'_>,
     subresource: Option<Subresource>,
-    current: &mut CurrentObject,
+    current: &CurrentObject,
     change: Change<'_>,
 ) -> ApiResult<Outcome> {
     let cluster = request.cluster;
@@ -154,17 +128,9 @@ async fn attempt(
     let dry_run = request.query.dry_run()?;
     let revision = current.object.mod_revision;
     let mut new = change(current)?;
-    if !current.unread.is_empty() {
-        request.fast_paths.count(FastPath::Members);
-        current.unread.remove_from(&mut new);
-    }
-    let stored_entries = current.entries.as_deref();
-    let recorded = |stored| managed_fields::record(request, Some(stored), Some(&current.value), &new);
-    let mut entries = stored_entries.and_then(recorded);
     check_preconditions(request, subresource, current, &mut new)?;
     let mut attributes = Attributes::existing(request, Operation::Update, (&current.value, revision), dry_run);
     attributes.subresource = subresource;
-    attributes.is_partial = stored_entries.is_some();
     // What a binding changes was admitted as a `Binding`.
     let is_admitted = subresource == Some(Subresource::Binding);
     if !is_admitted {
@@ -181,24 +147,10 @@ async fn attempt(
         return Err(refusal);
     }
     let ending = completes_deletion(resource, &current.value, &new);
-    if let (Some(stored), Some(written)) = (stored_entries, &mut entries)
-        && written != stored
-        && new == current.value
-        && differ_by_times(stored, written)
-    {
-        stored.clone_into(written);
-    }
     drop(attributes);
-    let text = text_of(request, current, &new, entries.as_deref(), ending);
-    if text.is_ok() && !kinds::is_read_after_write(resource) {
-        (new, current.value) = (Value::Null, Value::Null);
-    }
-    let mut outcome = write(request, &current.object, text.clone(), ending).await;
-    if let Err(failure) = &outcome {
-        metadata_repair::restore_tree(&mut new, &text, entries.as_deref());
-        if metadata_repair::shrink(request, failure, &mut new, &mut entries) {
-            outcome = write(request, &current.object, text_of(request, current, &new, None, ending), ending).await;
-        }
+    let mut outcome = write(request, current, &new, ending).await;
+    if outcome.as_ref().is_err_and(|failure| metadata_repair::shrink(request, failure, &mut new)) {
+        outcome = Box::pin(write(request, current, &new, ending)).await;
     }
     // After an error, whether the write took place may be unknown: its claims stay until they prove abandoned.
     let outcome = outcome?;
@@ -247,51 +199,34 @@ async fn check(
     current.check_depth(new)
 }
 
-/// The text of the final form of an object.
-fn text_of(
-    request: &ApiRequest<'_>,
-    current: &CurrentObject,
-    new: &Value,
-    entries: Option<&str>,
-    ending: bool,
-) -> ApiResult<Bytes> {
-    if ending && request.resource().codec.is_some() {
+/// Stores the final form of an object, or removes the object if `ending` is set.
+async fn write(request: &ApiRequest<'_>, current: &CurrentObject, new: &Value, ending: bool) -> ApiResult<Outcome> {
+    let (cluster, resource, old) = (request.cluster, &**request.resource(), &current.object);
+    let object = match &resource.codec {
         // Nothing is stored, so the object stays in the version of the request.
-        return Ok(serde_json::to_vec(new).map_err(StatusError::internal)?.into());
-    }
-    let limit = request.cluster.config.max_body;
-    let text = serialize_apart(new, entries, request.resource(), limit)?;
-    if current.unread.is_empty() {
-        return Ok(text);
-    }
-    // After a refusal the update is repeated on the whole object.
-    let whole = current.unread.put_back(&text).filter(|whole| whole.len() <= limit);
-    whole.map(Bytes::from).ok_or_else(|| StatusError::bad_request("the patch needs the whole object"))
-}
-
-/// Stores the result of [`text_of`], or removes the object if `ending` is set.
-async fn write(request: &ApiRequest<'_>, old: &Object, text: ApiResult<Bytes>, ending: bool) -> ApiResult<Outcome> {
-    let cluster = request.cluster;
-    let bytes = text?;
-    let stored = cluster.stored_form(request.resource(), &bytes);
-    // An old object from the watch cache is always JSON. One from the store may have another program's encoding.
-    let is_same = || protobuf::stored_json(&old.value).is_ok_and(|old| old == bytes);
+        Some(_) if ending => Encoded { tree: new.clone(), text: new.to_bytes().into() },
+        _ => serialize(new, resource, cluster.config.max_body)?,
+    };
     let is_unwritten = request.query.dry_run()?
-        || (!ending
-            && is_same()
-            && !cluster.stores.is_stale(&old.key).await?
-            && !Box::pin(cluster.has_outdated_version(request.resource(), &old.key, &stored)).await?);
+        || (!ending && current.is_stored_as(&object) && !Box::pin(needs_rewriting(request, old, &object)).await?);
     if is_unwritten {
-        return Ok(Outcome::Unwritten(WriteResult { bytes, revision: old.mod_revision, is_removed: ending }));
+        return Ok(Outcome::Unwritten(WriteResult { object, revision: old.mod_revision, is_removed: ending }));
     }
     let written = if ending {
         cluster.store.try_delete(old.key.clone(), old.mod_revision).await?
     } else {
-        let lease = cluster.lease_for(request.resource(), old.lease).await?;
-        cluster.store.try_put(old.key.clone(), stored, old.mod_revision, lease).await?
+        let lease = cluster.lease_for(resource, old.lease).await?;
+        cluster.put(resource, old.key.clone(), &object, (old.mod_revision, lease)).await?
     };
     Ok(match written {
-        Written::Done { revision } => Outcome::Written(WriteResult { bytes, revision, is_removed: ending }),
+        Written::Done { revision } => Outcome::Written(WriteResult { object, revision, is_removed: ending }),
         Written::Conflict { current: now, .. } => Outcome::Conflict(now),
     })
+}
+
+/// Whether an unchanged object is stored with an earlier key of encryption, or in another version.
+async fn needs_rewriting(request: &ApiRequest<'_>, old: &Object, object: &Encoded) -> ApiResult<bool> {
+    let (cluster, resource) = (request.cluster, request.resource());
+    let stored = cluster.stored_form(resource, &object.text);
+    Ok(cluster.stores.is_stale(&old.key).await? || cluster.has_outdated_version(resource, &old.key, &stored).await?)
 }

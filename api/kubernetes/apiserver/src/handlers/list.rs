@@ -9,9 +9,9 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body::Frame;
 use http_body_util::BodyExt;
+use kelson_tree::json;
 use kelson_wire::kube::{Body, BoxError};
 use kelson_wire::store::{ListOptions, StoreError};
-use serde_json::json;
 
 use super::continue_token::Continue;
 use super::corrupt_object;

@@ -2,13 +2,11 @@
 
 use std::collections::HashSet;
 
-use bytes::Bytes;
 use http::StatusCode;
-use serde_json::Value;
+use kelson_tree::Value;
 
 use crate::admission::{self, Attributes};
 use crate::field_manager;
-use crate::key_order::sorted;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, FailureClass, StatusError};
 
@@ -42,10 +40,13 @@ pub(super) fn deduplicate_owners(request: &ApiRequest<'_>, object: &mut Value) {
 }
 
 fn deduplicate(request: &ApiRequest<'_>, object: &mut Value, when: &str) {
+    if object["metadata"]["ownerReferences"].get(1).is_none() {
+        return;
+    }
     let owners = object.get_mut("metadata").and_then(|metadata| metadata.get_mut("ownerReferences"));
-    let Some(owners) = owners.and_then(Value::as_array_mut).filter(|owners| owners.len() > 1) else { return };
+    let Some(owners) = owners.and_then(Value::as_array_mut) else { return };
     let mut seen = HashSet::new();
-    let repeated = owners.extract_if(.., |owner| !seen.insert(sorted(owner).to_string()));
+    let repeated = owners.extract_if(.., |owner| !seen.insert(owner.to_string()));
     let uids: Vec<String> = repeated.map(|owner| owner["uid"].as_str().unwrap_or_default().into()).collect();
     if !uids.is_empty() {
         request.notes.warn(format!(
@@ -56,28 +57,10 @@ fn deduplicate(request: &ApiRequest<'_>, object: &mut Value, when: &str) {
     }
 }
 
-/// Removes `managedFields` from an object that was too large to be stored, or their `text`. Returns whether the write
+/// Removes `managedFields` from an object that was too large to be stored. Returns whether the write
 /// is worth another try. An apply needs its entries, so it fails.
-pub(super) fn shrink(
-    request: &ApiRequest<'_>,
-    failure: &StatusError,
-    object: &mut Value,
-    text: &mut Option<String>,
-) -> bool {
+pub(super) fn shrink(request: &ApiRequest<'_>, failure: &StatusError, object: &mut Value) -> bool {
     let is_too_large =
         failure.code() == StatusCode::PAYLOAD_TOO_LARGE || failure.class() == Some(FailureClass::StoreMessageTooLarge);
-    is_too_large
-        && !field_manager::is_apply(request)
-        && (text.take().is_some() || field_manager::take_entries(object).is_some())
-}
-
-/// Parses the tree of a built-in object again if it was dropped before its write. `entries` are its `managedFields` if
-/// they were kept as text.
-pub(super) fn restore_tree(object: &mut Value, written: &ApiResult<Bytes>, entries: Option<&str>) {
-    if let Some(text) = written.as_ref().ok().filter(|_| object.is_null()) {
-        *object = serde_json::from_slice(text).unwrap_or_default();
-        if entries.is_some() {
-            field_manager::take_entries(object);
-        }
-    }
+    is_too_large && !field_manager::is_apply(request) && field_manager::take_entries(object).is_some()
 }

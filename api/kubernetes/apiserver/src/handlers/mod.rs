@@ -1,5 +1,4 @@
-//! The verbs, written once for every resource. What single kinds add is in [`crate::kinds`]. A write first tries its
-//! [fast path](crate::fast_path).
+//! The verbs, written once for every resource. What single kinds add is in [`crate::kinds`].
 
 mod apply;
 mod component_status;
@@ -29,9 +28,8 @@ mod watch_encoder;
 
 pub(crate) use apply::configuration;
 pub(crate) use decode::{check_options, decode, to_storage};
-pub(crate) use delete::{Deleted, check_preconditions, delete_object};
-pub(crate) use deletion_marks::DeletionMarks;
-pub(crate) use encode::{entry, finish, success_created, written};
+pub(crate) use delete::{check_preconditions, delete_object};
+pub(crate) use encode::{finish, success_created};
 pub(crate) use exchanged::{decode_exchanged, sent_delete_options, sent_object};
 pub(crate) use guaranteed_update::guaranteed_update;
 pub(crate) use past_read::read_at;

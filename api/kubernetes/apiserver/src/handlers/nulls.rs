@@ -1,14 +1,14 @@
-//! The nulls of kube-apiserver in the responses to one request. See [`kelson_schema::nulls`].
+//! The nulls of kube-apiserver in the responses to one request. See [`kelson_kinds::nulls`].
 
 use std::borrow::Cow;
 
-use kelson_schema::nulls::Gaps;
+use kelson_kinds::nulls::Gaps;
+use kelson_kinds::schema::{self, Type};
 
 use crate::cache::Entry;
 use crate::registry::{ObjectType, Served};
 use crate::request::ApiRequest;
 use crate::request::negotiation::{Encoding, Form};
-use crate::schema::{self, Type};
 
 /// Adds them to the text of built-in objects.
 #[derive(Clone, Copy, Default)]

@@ -1,21 +1,22 @@
 //! Patching an object, or its status.
 
-use kelson_schema::versions;
+use http::StatusCode;
+use kelson_kinds::validate;
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 use serde::de::IgnoredAny;
-use serde_json::{Map, Value, json};
 
 use super::decode::{FieldValidation, check_options, normalize_written};
-use super::guaranteed_update::recorded_update;
+use super::guaranteed_update::guaranteed_update;
 use super::prepare_update::{check_name, decoder_message, set_version};
 use super::update::{record, served_view};
 use super::{apply, encode};
-use crate::fast_path::managed_fields::with_entries;
-use crate::fast_path::{members, status};
-use crate::patch::{PatchKind, go_text};
+use crate::field_manager;
+use crate::patch::PatchKind;
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
 use crate::status::{Answer, ApiResult, Cause, StatusError};
-use crate::{field_manager, validate};
+use kelson_kinds::patch::go_text;
 
 /// The members of an operation of a JSON patch; all but the last are strings.
 const OPERATION_FIELDS: [&str; 4] = ["op", "path", "from", "value"];
@@ -33,37 +34,26 @@ pub async fn patch(request: &ApiRequest<'_>) -> Answer {
     if kind == PatchKind::Apply {
         return Box::pin(apply::apply(request)).await;
     }
-    if let Some(answered) = status::write(request, Some(kind)).await? {
-        return Ok(answered);
-    }
-    Box::pin(patch_tree(request, kind)).await
-}
-
-async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> Answer {
     // An absent object is reported before a malformed patch; since 1.37 only if that is JSON.
     let mut parsed = ParsedPatch::parse(request, kind);
     if parsed.is_err() && versions::since(37) && serde_json::from_slice::<IgnoredAny>(request.body).is_err() {
         return Err(StatusError::bad_request("invalid JSON patch"));
     }
     let resource = &request.target.served.resource;
-    let keeps_entries = kind != PatchKind::Json && parsed.as_ref().is_ok_and(ParsedPatch::keeps_entries);
-    let plain = parsed.as_ref().ok().filter(|_| keeps_entries);
-    let unread = plain.map(|parsed| members::unread(request, &parsed.document)).unwrap_or_default();
     // The first attempt consumes the document. Further attempts and refusals are rare, and parse it again.
     let mut first = parsed.as_mut().ok().map(|parsed| parsed.document.take());
     let document = || ParsedPatch::parse(request, kind).map(|parsed| parsed.document);
-    let outcome = recorded_update(request, None, &|_| keeps_entries, &unread, &mut |current| {
+    let outcome = guaranteed_update(request, request.target.subresource, &mut |current| {
         let ParsedPatch { findings, .. } = parsed.as_ref().map_err(Clone::clone)?;
         let live = served_view(request, current)?;
         let patched = |document: Value| {
-            let mut value = copy_for(&live, kind, &document);
+            let mut value = live.clone().into_owned();
             set_version(&mut value, current)?;
             if kind == PatchKind::Json {
                 field_manager::add_nulls(resource, &mut value);
             }
             strategy::patched((&resource.group, &resource.version, &resource.kind), kind, value, document)
         };
-        let shown = || patched(document()?).map(|value| with_entries(&value, current.entries.as_deref()));
         let mut value = patched(first.take().map_or_else(document, Ok)?)?;
         if !value.is_object() {
             return Err(invalid_patch(kind, &document()?, &value, "the patched object is not an object"));
@@ -71,14 +61,14 @@ async fn patch_tree(request: &ApiRequest<'_>, kind: PatchKind) -> Answer {
         field_manager::mark_reset(resource, &mut value);
         let decoded = normalize_written(request, &mut value, &live);
         if let Err(why) = report_fields(request, findings, decoded) {
-            return Err(invalid_patch(kind, &document()?, &shown()?, &why));
+            return Err(invalid_patch(kind, &document()?, &patched(document()?)?, &why));
         }
         check_name(request, &value)?;
         record(request, current, &live, &mut value)?;
         Ok(value)
     })
     .await?;
-    encode::updated(request, &outcome).await
+    encode::written(request, StatusCode::OK, &outcome).await
 }
 
 /// Warns of the `findings` in a patch and of the unknown fields that decoding has dropped from its result.
@@ -96,17 +86,6 @@ fn report_fields(request: &ApiRequest<'_>, findings: &[String], decoded: ApiResu
         _ => {}
     }
     Ok(())
-}
-
-/// A copy of the object that is patched, without the lists that a merge patch replaces, such as the addresses of
-/// Endpoints.
-fn copy_for(live: &Value, kind: PatchKind, patch: &Value) -> Value {
-    let Some(members) = live.as_object().filter(|_| kind == PatchKind::Merge) else { return live.clone() };
-    let mut copy = Map::new();
-    for (name, value) in members.iter().filter(|(name, value)| !(value.is_array() && patch[*name].is_array())) {
-        copy.insert(name.clone(), value.clone());
-    }
-    Value::Object(copy)
 }
 
 /// The kind of patch of a request whose options are valid.
@@ -132,18 +111,6 @@ impl ParsedPatch {
         report_fields(request, &self.findings, decoded)
             .map_err(|why| invalid_patch(kind, &self.document, &patched, &why))?;
         Ok(scale)
-    }
-
-    /// Whether a merge patch leaves `managedFields` alone.
-    fn keeps_entries(&self) -> bool {
-        let is_harmless = |key: &String| {
-            // These directives concern only the list that they name.
-            let list = key.strip_prefix("$deleteFromPrimitiveList/").or_else(|| key.strip_prefix("$setElementOrder/"));
-            let name = list.unwrap_or(key);
-            name != "managedFields" && !name.starts_with('$') && list != Some("metadata")
-        };
-        let is_plain = |value: &Value| value.as_object().is_some_and(|members| members.keys().all(is_harmless));
-        is_plain(&self.document) && self.document.get("metadata").is_none_or(is_plain)
     }
 
     /// # Errors
@@ -174,7 +141,7 @@ impl ParsedPatch {
                 }
                 findings.sort_by_key(|finding| operation_index(finding));
                 findings.iter_mut().for_each(|finding| finding.insert_str(0, "json patch "));
-                operations.into()
+                Value::Array(operations)
             }
             (PatchKind::Json, other) if is_strict => {
                 return Err(mismatch(&other, "value of type []handlers.jsonPatchOp"));

@@ -1,7 +1,7 @@
 //! The preconditions of an update, and the final form of the updated object.
 
 use http::Method;
-use serde_json::{Map, Value, json};
+use kelson_tree::{Value, json};
 
 use super::decode;
 use crate::cluster::CurrentObject;
@@ -139,7 +139,7 @@ pub(super) fn prepare_update(
     }
     // Bindings and annotations that controllers write with the status are no change of what the user asked for.
     let counts = !matches!(subresource, Some(Subresource::Binding | Subresource::Status));
-    if counts && resource.generation.counts(new, old) {
+    if counts && resource.generation.advances(new, old) {
         let generation = old["metadata"]["generation"].as_i64().unwrap_or(0);
         metadata_mut(new)?.insert("generation".into(), json!(generation.saturating_add(1)));
     }
@@ -149,21 +149,21 @@ pub(super) fn prepare_update(
 /// Restores everything that a subresource does not write. Built-in kinds take metadata along with a status.
 fn keep_rest(resource: &Resource, subresource: Subresource, old: &Value, new: &mut Value) -> ApiResult<()> {
     if subresource != Subresource::Status {
-        resource.strategy.restore_rest(subresource, new, old);
+        resource.strategy.keep_rest(subresource, new, old);
         return Ok(());
     }
     let status = new.as_object_mut().and_then(|map| map.remove("status"));
     let written = std::mem::take(metadata_mut(new)?);
     let is_builtin = matches!(resource.object, ObjectType::BuiltIn(_));
-    // Most of an object can be its status, which is not copied.
-    let is_kept = |name: &String| name != "status" && !(is_builtin && name == "metadata");
-    let members = old.as_object().into_iter().flatten().filter(|(name, _)| is_kept(name));
-    let mut restored: Map<String, Value> = members.map(|(name, value)| (name.clone(), value.clone())).collect();
-    restored.extend(status.map(|status| ("status".to_owned(), status)));
+    *new = old.clone();
+    let Value::Object(restored) = new else { return Ok(()) };
+    match status {
+        Some(status) => restored.insert("status".into(), status),
+        None => restored.remove("status"),
+    };
     if is_builtin {
-        restored.insert("metadata".to_owned(), Value::Object(written));
+        restored.insert("metadata".into(), Value::Object(written));
     }
-    *new = Value::Object(restored);
     Ok(())
 }
 
@@ -205,7 +205,7 @@ mod tests {
         let mut old = json!({"apiVersion": "apps/v1", "kind": "Deployment",
             "metadata": {"name": "d", "namespace": "n", "uid": "u", "generation": 1},
             "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}});
-        crate::defaults::apply(&mut old, crate::schema::kind("apps", "v1", "Deployment").unwrap());
+        kelson_kinds::defaults::apply(&mut old, kelson_kinds::schema::kind("apps", "v1", "Deployment").unwrap());
         for (subresource, generation) in [(Some(Subresource::Status), 1), (None, 2)] {
             let mut new = old.clone();
             new["metadata"]["annotations"] = json!({"deployment.kubernetes.io/revision": "1"});

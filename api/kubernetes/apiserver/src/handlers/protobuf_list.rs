@@ -8,14 +8,14 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use http_body::{Frame, SizeHint};
 use http_body_util::BodyExt;
+use kelson_kinds::schema::{self, Type};
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, BoxError};
-use serde_json::{Value, json};
 
 use crate::cache::Entry;
 use crate::protobuf::encode;
 use crate::registry::Resource;
 use crate::request::negotiation::PROTOBUF;
-use crate::schema::{self, Type};
 use crate::status::{ApiResult, StatusError, response_with};
 
 /// Bytes of a list that are put together at a time; a shorter list goes out in one piece.

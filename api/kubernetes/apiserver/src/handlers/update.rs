@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
-use kelson_schema::versions::since;
-use serde_json::Value;
+use kelson_kinds::versions::since;
+use kelson_tree::Value;
 
-use super::guaranteed_update::recorded_update;
+use super::guaranteed_update::conditional_update;
 use super::metadata_repair::deduplicate_owners;
 use super::prepare_update::{check_name, uid_mismatch};
 use super::{create, decode, encode};
 use crate::cluster::CurrentObject;
-use crate::fast_path::{flat_writes, status};
 use crate::field_manager::{self, FieldManager};
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
@@ -20,36 +19,23 @@ use crate::status::{Answer, ApiResult, FailureClass};
 /// `PUT` of an object or of its status or finalizers.
 pub async fn replace(request: &ApiRequest<'_>) -> Answer {
     decode::check_options(request)?;
-    if let Some(renewed) = flat_writes::renew_lease(request).await? {
-        return Ok(renewed);
-    }
-    if let Some(answered) = status::write(request, None).await? {
-        return Ok(answered);
-    }
-    Box::pin(replace_tree(request)).await
-}
-
-async fn replace_tree(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
     let mut value = decode_replacement(request).await?;
     check_name(request, &value)?;
     deduplicate_owners(request, &mut value);
     let version = metadata_text(&value, "resourceVersion").to_owned();
     let is_conditional = !matches!(version.as_str(), "" | "0");
-    // Entries that are absent, or those of the stored object, are no change. A subresource ignores them.
-    let sent = field_manager::entries(&value).filter(|_| target.subresource.is_none());
-    let sent = sent.map(|list| serde_json::to_string(list).unwrap_or_default());
-    let keeps_entries = |stored: &str| sent.as_ref().is_none_or(|sent| sent == stored);
     let mut body = Some(value);
     let mut change = |current: &CurrentObject| {
         let mut new = if is_conditional { body.take() } else { body.clone() }.unwrap_or_default();
         record(request, current, &*served_view(request, current)?, &mut new)?;
         Ok(new)
     };
-    let outcome = recorded_update(request, is_conditional.then_some(&*version), &keeps_entries, &[], &mut change).await;
+    let outcome =
+        conditional_update(request, target.subresource, is_conditional.then_some(&*version), &mut change).await;
     let may_create = target.resource().strategy.create_on_update && target.subresource.is_none();
     match (outcome, body) {
-        (Ok(outcome), _) => encode::updated(request, &outcome).await,
+        (Ok(outcome), _) => encode::written(request, StatusCode::OK, &outcome).await,
         // 1.33 compares the uid with that of an absent object for all kinds.
         (Err(error), Some(value)) if (may_create || !since(34)) && error.code() == StatusCode::NOT_FOUND => {
             match metadata_text(&value, "uid") {
@@ -86,7 +72,6 @@ pub(super) fn served_view<'v>(request: &ApiRequest<'_>, current: &'v CurrentObje
 
 /// Gives a changed object its defaults and its `managedFields`, and converts it to the stored version. Defaults count
 /// as changes by the request's manager; those of admission belong to no manager.
-/// Entries that stay text are left to [`recorded_update`].
 pub(super) fn record(
     request: &ApiRequest<'_>,
     current: &CurrentObject,
@@ -94,10 +79,6 @@ pub(super) fn record(
     new: &mut Value,
 ) -> ApiResult<()> {
     let served = &request.target.served;
-    if current.entries.is_some() {
-        field_manager::take_entries(new);
-        return decode::add_defaults(served, new);
-    }
     // A conversion there and back can add values, which must not be stored.
     let mut copy = decode::has_defaults_of_storage(served).then(|| new.clone());
     let compared = copy.as_mut().unwrap_or(new);

@@ -10,7 +10,7 @@ use futures_util::stream;
 use http::StatusCode;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use kelson_schema::features::{self, Feature};
+use kelson_kinds::features::{self, Feature};
 use kelson_wire::clock;
 use kelson_wire::kube::{Body, BoxError, full};
 use rand::RngExt;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelson_wire::kube::OMIT_MANAGED_FIELDS;
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
+use kelson_wire::kube::{OMIT_MANAGED_FIELDS, TreeChannel};
 
 use super::encode::{Rows, append_metadata};
 use super::node_view;
@@ -19,6 +19,8 @@ use crate::status::{ApiResult, StatusError};
 
 /// Most bytes that are reserved for a frame before its events are known.
 const RESERVED: usize = 64 << 10;
+/// Bytes of an event whose object goes through a [`TreeChannel`].
+const TREE_EVENT: usize = 32;
 
 /// An event whose object is no cached one.
 fn event(encoding: Encoding, kind: &str, object: &Value) -> Bytes {
@@ -48,6 +50,8 @@ pub struct EventEncoder {
     columns_sent: bool,
     omits_managed_fields: bool,
     nulls: Nulls,
+    /// For an informer in this process that reads trees.
+    trees: Option<TreeChannel>,
 }
 
 impl EventEncoder {
@@ -64,12 +68,13 @@ impl EventEncoder {
             omits_managed_fields,
             // Kelson's own informers ask for the shortest form.
             nulls: if omits_managed_fields { Nulls::default() } else { Nulls::of(request) },
+            trees: request.parts.extensions.get().cloned(),
         })
     }
 
     /// Whether the bytes of a change depend on nothing but [`EventEncoder::view`].
     pub fn can_share(&self) -> bool {
-        matches!(self.form, Form::Object | Form::NodeView) && self.served.is_stored()
+        matches!(self.form, Form::Object | Form::NodeView) && self.served.is_stored() && self.trees.is_none()
     }
 
     /// A name that is equal for encoders with equal results, as long as they exist.
@@ -117,11 +122,13 @@ impl EventEncoder {
                 if remaining == 1
                     && self.is_verbatim()
                     && !self.omits_managed_fields
+                    && self.trees.is_none()
                     && self.nulls.gaps(entry).is_none()
                 {
                     return Ok(entry.line(kind));
                 }
-                chunk.reserve((entry.size() * remaining).min(RESERVED));
+                let usual = if self.trees.is_some() { TREE_EVENT } else { entry.size() };
+                chunk.reserve((usual * remaining).min(RESERVED));
             }
             self.append(kind, entry, &mut chunk)?;
         }
@@ -151,6 +158,14 @@ impl EventEncoder {
     }
 
     pub fn append(&mut self, kind: EventKind, entry: &Entry, to: &mut Vec<u8>) -> ApiResult<()> {
+        if let Some(trees) = self.trees.as_ref().filter(|_| self.is_verbatim())
+            && entry.versioned_tree().is_some_and(|tree| trees.offer(tree))
+        {
+            [kind.head(), TreeChannel::PLACEHOLDER.as_bytes(), b"}\n"]
+                .iter()
+                .for_each(|part| to.extend_from_slice(part));
+            return Ok(());
+        }
         if self.omits_managed_fields && self.is_verbatim() {
             entry.append_without_managed_fields(kind, to);
             return Ok(());

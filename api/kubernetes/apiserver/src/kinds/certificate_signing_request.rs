@@ -4,9 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kelson_common::tls::{CertificateContents, pem_blocks};
 use kelson_generic::metrics::Metric;
-use kelson_objects::Object;
-use kelson_objects::certificates::CertificateSigningRequest;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::certificates::CertificateSigningRequest;
+use kelson_tree::Value;
 
 use super::hooks::KindHooks;
 use crate::admission;

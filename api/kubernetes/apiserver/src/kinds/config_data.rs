@@ -2,12 +2,12 @@
 
 use std::sync::atomic::Ordering;
 
-use serde_json::{Map, Value};
+use kelson_kinds::validate::{Errors, Path};
+use kelson_tree::{Map, Value};
 
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
-use crate::validate::{Errors, Path};
 
 /// The field with that map. kube-apiserver gives `data` of a ConfigMap an empty default, so that one is never absent.
 fn bytes_field(resource: &Resource) -> Option<&'static str> {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use kelson_objects::Object;
-use kelson_objects::documents::PartialObjectMetadata;
-use kelson_schema::custom::status;
+use kelson_kinds::custom::status;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::PartialObjectMetadata;
+use kelson_tree::Value;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use super::hooks::{DeletionStep, KindHooks};
 use crate::object::has_finalizers;

@@ -1,12 +1,12 @@
 //! Event: `events.k8s.io/v1` has stricter rules than `v1`, in which events are stored.
 
-use serde_json::Value;
+use kelson_kinds::validate;
+use kelson_tree::Value;
 
 use crate::object::metadata_mut;
 use crate::registry::{ObjectType, strategy};
 use crate::request::ApiRequest;
 use crate::status::ApiResult;
-use crate::validate;
 
 /// Checks an event that is written through `events.k8s.io`; does nothing for other requests. Both objects have the
 /// stored form. It runs before the strategy, so that a refusal has all causes and names the requested group.

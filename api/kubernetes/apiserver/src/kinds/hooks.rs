@@ -1,12 +1,11 @@
 //! The points at which handlers let a kind take part.
 
 use futures_util::future::BoxFuture;
-use kelson_objects::Object;
-use kelson_objects::core::Pod;
-use kelson_objects::documents::PartialObjectMetadata;
-use serde_json::Value;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::PartialObjectMetadata;
+use kelson_objects::tree::core::Pod;
+use kelson_tree::Value;
 
-use crate::cluster::MemberPath;
 use crate::request::{ApiRequest, DeleteOptions};
 use crate::status::ApiResult;
 
@@ -42,9 +41,6 @@ pub(crate) struct KindHooks {
     pub can_go: fn(&Value, &Value) -> bool,
     /// For objects that configure the server: the response to a write waits for this.
     pub wait_applied: Option<WaitApplied>,
-    /// Groups of members whose rules and defaults read nothing outside the group, and which no other rule reads. A
-    /// patch that names no member of a group leaves it as text.
-    pub independent_members: &'static [&'static [MemberPath]],
 }
 
 impl KindHooks {
@@ -62,7 +58,6 @@ impl KindHooks {
         grace_period: |_, _| 0,
         can_go: |_, old| PartialObjectMetadata::of(old).metadata().deletion_grace_period_seconds().unwrap_or(0) == 0,
         wait_applied: None,
-        independent_members: &[],
     };
 }
 

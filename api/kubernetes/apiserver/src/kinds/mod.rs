@@ -1,6 +1,6 @@
 //! What the server does for single kinds beyond their strategy, because it needs the request, the catalog or the store.
 //!
-//! The rules that need none of these are in `kelson_schema::kinds`, and most kinds have no file here. Handlers name no
+//! The rules that need none of these are in `kelson_kinds::kinds`, and most kinds have no file here. Handlers name no
 //! kind: they call [`hooks`], and the functions that this module re-exports, which do nothing for other kinds.
 
 mod certificate_signing_request;
@@ -10,7 +10,6 @@ mod event;
 mod hooks;
 mod job;
 mod namespace;
-mod node;
 mod pod;
 pub(crate) mod priority_class;
 mod rbac;
@@ -25,12 +24,6 @@ pub(crate) use service::allocation::{claim, is_service, release};
 use crate::admission;
 use crate::registry::Resource;
 use crate::request::ApiRequest;
-
-/// Whether the trees of an object are needed after the store has accepted its write. Others are dropped before the
-/// write: they are then still in the processor's cache, and so is their memory for the next request.
-pub(crate) fn is_read_after_write(resource: &Resource) -> bool {
-    resource.codec.is_some() || is_service(resource) || hooks(resource).after_write.is_some()
-}
 
 /// Waits until a write has changed what it configures: served resources, admission, or what users may do. Returns at
 /// once for other resources.
@@ -49,7 +42,6 @@ pub(crate) async fn wait_applied(request: &ApiRequest<'_>, revision: i64) {
 pub(crate) fn hooks(resource: &Resource) -> &'static KindHooks {
     match (resource.group.as_str(), resource.plural.as_str()) {
         ("", "pods") => &pod::HOOKS,
-        ("", "nodes") => &node::HOOKS,
         ("", "namespaces") => &namespace::HOOKS,
         ("admissionregistration.k8s.io", "validatingadmissionpolicies") => &validating_admission_policy::HOOKS,
         ("apiextensions.k8s.io", "customresourcedefinitions") => &custom_resource_definition::HOOKS,

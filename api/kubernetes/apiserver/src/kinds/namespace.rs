@@ -1,9 +1,9 @@
 //! Namespace: its deletion waits for the finalizers in its spec.
 
-use kelson_objects::Object;
-use kelson_objects::core::Namespace;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::Namespace;
+use kelson_tree::Value;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 
 use super::hooks::{DeletionStep, KindHooks};
 use crate::object::{FOREGROUND, ORPHAN, metadata_mut, set_collector_finalizer};

@@ -1,6 +1,6 @@
 //! ValidatingAdmissionPolicy: its status says what a type check against the served resources found in its expressions.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::hooks::KindHooks;
 use crate::admission;

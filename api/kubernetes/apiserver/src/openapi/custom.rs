@@ -1,10 +1,10 @@
 //! Documents of custom resources, made from the schemas of their definitions.
 
-use serde_json::{Map, Value, json};
+use kelson_kinds::schema;
+use kelson_tree::{Map, Value, json};
 
 use super::schemas::{API_VERSION, KIND, METADATA};
 use super::{Content, Format, Resource, paths, schemas};
-use crate::schema;
 
 /// A custom resource in one version.
 pub(crate) struct CustomResource<'a> {
@@ -174,12 +174,12 @@ impl CustomResource<'_> {
     }
 
     /// What the schema of a kind says about it.
-    pub(super) fn extensions(&self, kind: &str) -> Map<String, Value> {
+    pub(super) fn extensions(&self, kind: &str) -> Map {
         let kind = json!({"group": self.resource.group, "version": self.resource.version, "kind": kind});
         let mut extensions = Map::from_iter([("x-kubernetes-group-version-kind".to_owned(), json!([kind]))]);
         if !self.selectable_fields.is_empty() {
             let fields = self.selectable_fields.iter().map(|path| json!({ "fieldPath": path })).collect();
-            extensions.insert("x-kubernetes-selectable-fields".to_owned(), fields);
+            extensions.insert("x-kubernetes-selectable-fields".into(), fields);
         }
         extensions
     }
@@ -189,8 +189,8 @@ impl CustomResource<'_> {
         let list = self.name(self.list_kind);
         let names = paths::Names { object: Some(object.clone()), list: Some(list.clone()), is_custom: true };
         paths::add(&mut to.paths, &self.resource, &names, format);
-        to.schemas.insert(object.clone(), self.extended(self.object(format), self.resource.kind));
-        to.schemas.insert(list, self.list(&object, format));
+        to.schemas.insert(object.as_str().into(), self.extended(self.object(format), self.resource.kind));
+        to.schemas.insert(list.into(), self.list(&object, format));
     }
 }
 
@@ -222,7 +222,7 @@ mod tests {
         let mut content = content(&custom, format);
         if format == Format::V2 {
             let text = custom_text::content(&custom);
-            let read = |text: &str| serde_json::from_str::<Map<String, Value>>(text).unwrap();
+            let read = |text: &str| serde_json::from_str::<Map>(text).unwrap();
             assert_eq!(read(&text.definitions), content.schemas);
             assert_eq!(read(&text.paths), content.paths);
             // The order of fields may differ.

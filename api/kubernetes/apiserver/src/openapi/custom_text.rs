@@ -8,10 +8,10 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
+use kelson_tree::{Map, Value};
 use parking_lot::Mutex;
 use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
 use super::custom::{COMBINATIONS, CustomResource, PRESERVE, object_properties};
 use super::gnostic::{self, Message, field};
@@ -56,7 +56,7 @@ pub(crate) fn protobuf(resources: &[CustomResource<'_>]) -> Vec<u8> {
         paths::add(&mut of_paths, &custom.resource, &names, Format::V2);
         let mut schema = match serde_json::from_slice::<Schema<'_>>(custom.schema) {
             Ok(schema) if !schema.is_open => schema.encode(true),
-            _ => gnostic::schema(&serde_json::json!({"type": "object"})),
+            _ => gnostic::schema(&kelson_tree::json!({"type": "object"})),
         };
         for (name, value) in custom.extensions(custom.resource.kind) {
             schema.named(field::EXTENSION, &name, gnostic::extension(&name, &value));
@@ -65,7 +65,7 @@ pub(crate) fn protobuf(resources: &[CustomResource<'_>]) -> Vec<u8> {
         let of_list = custom.list(&object, Format::V2);
         definitions.named(field::DEFINITION, &list, gnostic::schema(&of_list));
     }
-    let mut document = Message(gnostic::encode_part(&serde_json::json!({ "paths": of_paths })));
+    let mut document = Message(gnostic::encode_part(&kelson_tree::json!({ "paths": of_paths })));
     document.message(field::DEFINITIONS, definitions);
     document.0
 }

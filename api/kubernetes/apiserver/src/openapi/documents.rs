@@ -8,13 +8,13 @@ use std::fmt;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
+use kelson_kinds::schema;
+use kelson_tree::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::format::{Document, Format, assemble};
 use super::gnostic;
 use crate::json_scan;
-use crate::schema;
 
 /// The code and data that make documents. A program that makes them in another way has other hashes.
 const GENERATOR: [&str; 7] = [
@@ -36,8 +36,8 @@ static GENERATOR_HASH: LazyLock<[u8; 32]> = LazyLock::new(|| {
 /// Paths and schemas of a document.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Content {
-    pub paths: Map<String, Value>,
-    pub schemas: Map<String, Value>,
+    pub paths: Map,
+    pub schemas: Map,
 }
 
 /// What makes the content of a part.
@@ -238,7 +238,7 @@ impl Documents {
         let own: HashSet<String> = self.parts.iter().flat_map(|part| names(&part.v2().definitions)).collect();
         for content in &self.remote {
             merged.paths.extend(content.paths.clone());
-            for (name, schema) in content.schemas.iter().filter(|(name, _)| !own.contains(*name)) {
+            for (name, schema) in content.schemas.iter().filter(|(name, _)| !own.contains(name.as_str())) {
                 merged.schemas.entry(name).or_insert_with(|| schema.clone());
             }
         }
@@ -263,6 +263,6 @@ fn index(groups: &BTreeMap<String, Arc<Part>>, remote: &[Remote]) -> Bytes {
         (path.to_owned(), json!({ "serverRelativeURL": format!("/openapi/v3/{path}{query}") }))
     };
     let own = groups.iter().map(|(path, part)| entry(path, format!("?hash={}", part.hash)));
-    let paths: Map<String, Value> = own.chain(remote.iter().map(|api| entry(&api.path, String::new()))).collect();
+    let paths: Map = own.chain(remote.iter().map(|api| entry(&api.path, String::new()))).collect();
     json!({ "paths": paths }).to_string().into()
 }

@@ -1,7 +1,7 @@
 //! The frame of a document in the versions 2 and 3 of OpenAPI.
 
 use bytes::Bytes;
-use serde_json::{Map, Value, json};
+use kelson_tree::{Map, Value, json};
 
 /// Which of the two formats a document is in.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,7 +19,7 @@ impl Format {
 }
 
 /// A whole document.
-pub(super) fn assemble(paths: Map<String, Value>, schemas: Map<String, Value>, version: &str, format: Format) -> Value {
+pub(super) fn assemble(paths: Map, schemas: Map, version: &str, format: Format) -> Value {
     let info = json!({"title": "Kubernetes", "version": version});
     let security = json!({
         "BearerToken": {"type": "apiKey", "description": "A bearer token.", "name": "authorization", "in": "header"},

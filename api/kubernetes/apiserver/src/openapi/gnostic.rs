@@ -3,8 +3,8 @@
 //!
 //! Parts that no client reads (responses, tags, security) are left out; the JSON form has them.
 
-use kelson_schema::validate::read::list;
-use serde_json::{Map, Value};
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Map, Value};
 
 /// Field numbers of a document, of its definitions, and of a schema.
 pub(super) mod field {
@@ -86,7 +86,7 @@ impl Message {
     }
 }
 
-fn members(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+fn members(value: &Value) -> impl Iterator<Item = (&kelson_tree::Text, &Value)> {
     value.as_object().into_iter().flat_map(Map::iter)
 }
 
@@ -96,7 +96,7 @@ fn any(value: &Value) -> Message {
 
 /// The value of an extension. Clients compare the selectable fields as text in the block style of YAML.
 pub(super) fn extension(name: &str, value: &Value) -> Message {
-    let block = (name == "x-kubernetes-selectable-fields").then(|| kelson_common::yaml::from_json(value).ok());
+    let block = (name == "x-kubernetes-selectable-fields").then(|| kelson_common::yaml::from_json(&value.into()).ok());
     block.flatten().map_or_else(|| any(value), |text| any_text(&String::from_utf8_lossy(&text)))
 }
 
@@ -215,7 +215,7 @@ pub(super) fn schema(schema_value: &Value) -> Message {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kelson_tree::json;
 
     /// The first length-delimited field along a path of field numbers.
     fn at<'a>(mut bytes: &'a [u8], path: &[u64]) -> Option<&'a [u8]> {

@@ -21,15 +21,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kelson_schema::features::FeatureGates;
-use serde_json::Map;
+use kelson_kinds::features::FeatureGates;
+use kelson_tree::Map;
 
-use crate::schema::Type;
 pub(crate) use custom::{CustomResource, content as custom_content};
 pub(crate) use custom_text::{content as custom_text, protobuf as custom_protobuf};
 pub(crate) use documents::{Content, Documents, Part, PartText, Remote, Source};
 pub use format::Document;
 pub(crate) use format::Format;
+use kelson_kinds::schema::Type;
 pub use resource::{Resource, Subresource};
 
 /// The documents of one server.

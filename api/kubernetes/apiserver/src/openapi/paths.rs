@@ -1,10 +1,10 @@
 //! The paths of resources and the operations on them.
 
-use serde_json::{Map, Value, json};
+use kelson_kinds::schema;
+use kelson_tree::{Map, Value, json};
 
 use super::schemas::{PATCH, RESOURCE_LIST};
 use super::{Format, Resource, Subresource};
-use crate::schema;
 
 /// The media types in which objects come.
 const OBJECTS: [&str; 2] = ["application/json", "application/yaml"];
@@ -68,7 +68,7 @@ pub(super) fn group_path(resource: &Resource<'_>) -> String {
 }
 
 /// Adds the paths of a resource.
-pub(super) fn add(paths: &mut Map<String, Value>, resource: &Resource<'_>, names: &Names, format: Format) {
+pub(super) fn add(paths: &mut Map, resource: &Resource<'_>, names: &Names, format: Format) {
     let root = format!("/{}", group_path(resource));
     let collection = match resource.namespaced {
         true => format!("{root}/namespaces/{{namespace}}/{}", resource.plural),
@@ -78,26 +78,26 @@ pub(super) fn add(paths: &mut Map<String, Value>, resource: &Resource<'_>, names
     if resource.namespaced {
         let list = page.operation("get", "list", "ForAllNamespaces", &LIST);
         let mut path = Map::from_iter([("get".to_owned(), list)]);
-        path.insert("parameters".to_owned(), page.path_parameters(false, false));
-        paths.insert(format!("{root}/{}", resource.plural), Value::Object(path));
+        path.insert("parameters".into(), page.path_parameters(false, false));
+        paths.insert(format!("{root}/{}", resource.plural).into(), Value::Object(path));
     }
     let change: &[Parameter] = &[DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION];
     let patch: &[Parameter] = &[DRY_RUN, FIELD_MANAGER, FIELD_VALIDATION, FORCE];
     let delete = [&[DRY_RUN][..], &DELETE].concat();
     let delete_collection = [&[DRY_RUN][..], &DELETE, &LIST].concat();
     let mut path = Map::new();
-    path.insert("get".to_owned(), page.operation("get", "list", "", &LIST));
-    path.insert("post".to_owned(), page.operation("post", "post", "", change));
-    path.insert("delete".to_owned(), page.operation("delete", "deletecollection", "", &delete_collection));
-    path.insert("parameters".to_owned(), page.path_parameters(resource.namespaced, false));
-    paths.insert(collection.clone(), Value::Object(path));
+    path.insert("get".into(), page.operation("get", "list", "", &LIST));
+    path.insert("post".into(), page.operation("post", "post", "", change));
+    path.insert("delete".into(), page.operation("delete", "deletecollection", "", &delete_collection));
+    path.insert("parameters".into(), page.path_parameters(resource.namespaced, false));
+    paths.insert(collection.as_str().into(), Value::Object(path));
     let mut path = Map::new();
-    path.insert("get".to_owned(), page.operation("get", "get", "", &[]));
-    path.insert("put".to_owned(), page.operation("put", "put", "", change));
-    path.insert("patch".to_owned(), page.operation("patch", "patch", "", patch));
-    path.insert("delete".to_owned(), page.operation("delete", "delete", "", &delete));
-    path.insert("parameters".to_owned(), page.path_parameters(resource.namespaced, true));
-    paths.insert(format!("{collection}/{{name}}"), Value::Object(path));
+    path.insert("get".into(), page.operation("get", "get", "", &[]));
+    path.insert("put".into(), page.operation("put", "put", "", change));
+    path.insert("patch".into(), page.operation("patch", "patch", "", patch));
+    path.insert("delete".into(), page.operation("delete", "delete", "", &delete));
+    path.insert("parameters".into(), page.path_parameters(resource.namespaced, true));
+    paths.insert(format!("{collection}/{{name}}").into(), Value::Object(path));
     for subresource in &resource.subresources {
         let mut path = Map::new();
         for verb in subresource.verbs {
@@ -108,15 +108,15 @@ pub(super) fn add(paths: &mut Map<String, Value>, resource: &Resource<'_>, names
                 "patch" => ("patch", patch),
                 _ => continue,
             };
-            path.insert(method.to_owned(), page.sub_operation(method, subresource, parameters));
+            path.insert(method.into(), page.sub_operation(method, subresource, parameters));
         }
-        path.insert("parameters".to_owned(), page.path_parameters(resource.namespaced, true));
-        paths.insert(format!("{collection}/{{name}}/{}", subresource.name), Value::Object(path));
+        path.insert("parameters".into(), page.path_parameters(resource.namespaced, true));
+        paths.insert(format!("{collection}/{{name}}/{}", subresource.name).into(), Value::Object(path));
     }
 }
 
 /// Adds the path at which a built-in group version lists its resources.
-pub(super) fn add_discovery(paths: &mut Map<String, Value>, resource: &Resource<'_>, format: Format) {
+pub(super) fn add_discovery(paths: &mut Map, resource: &Resource<'_>, format: Format) {
     paths.entry(format!("/{}/", group_path(resource))).or_insert_with(|| {
         let names = Names { object: None, list: None, is_custom: false };
         let page = Page { resource, names: &names, format };

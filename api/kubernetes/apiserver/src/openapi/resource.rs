@@ -1,6 +1,6 @@
 //! What the documents need to know of a resource.
 
-use crate::schema::{self, Type};
+use kelson_kinds::schema::{self, Type};
 
 /// A path below an object.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::custom::{CustomResource, content};
 use super::{Part, Resource};

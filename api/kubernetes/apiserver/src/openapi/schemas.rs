@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::LazyLock;
 
-use kelson_schema::versions;
-use serde_json::{Map, Value, json};
+use kelson_kinds::schema::{self, Field, ListKind, Shape, Type};
+use kelson_kinds::versions;
+use kelson_tree::{Map, Value, json};
 
 use super::{Format, Resource};
-use crate::schema::{self, Field, ListKind, Shape, Type};
 
 /// The name of the schema that stands for the body of a patch.
 pub(super) const PATCH: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.Patch";
@@ -30,7 +30,7 @@ static DESCRIPTIONS: LazyLock<HashMap<&str, &str>> =
     LazyLock::new(|| include_str!("descriptions.txt").lines().filter_map(|line| line.split_once(' ')).collect());
 
 /// Lists the possible values of the string fields of these schemas.
-pub(super) fn add_enums(schemas: &mut Map<String, Value>) {
+pub(super) fn add_enums(schemas: &mut Map) {
     // The values of string types, by package prefix and name.
     let lines = versions::lines(include_str!("enums.txt"), versions::current());
     let enums: HashMap<_, _> = lines.filter_map(|line| line.split_once(' ')).collect();
@@ -68,7 +68,7 @@ fn description(ty: &Type, field: &Field) -> Option<&'static str> {
 }
 
 /// The schemas of everything that the resources' operations exchange, and of what these are made of.
-pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map<String, Value> {
+pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map {
     let mut groups = BTreeSet::new();
     let mut waiting: Vec<&'static Type> = Vec::new();
     for resource in resources {
@@ -92,7 +92,7 @@ pub(super) fn reachable(resources: &[Resource<'_>], format: Format) -> Map<Strin
             continue;
         }
         waiting.extend(ty.fields_in(versions::current()).filter_map(|field| held(&field.shape)));
-        found.insert(name, structure(ty, &groups, format));
+        found.insert(name.into(), structure(ty, &groups, format));
     }
     found.extend(scalars(format).into_iter().map(|(name, body)| (name.to_owned(), body)));
     found
@@ -154,14 +154,14 @@ fn scalars(format: Format) -> Vec<(&'static str, Value)> {
 
 fn structure(ty: &Type, groups: &BTreeSet<(&str, &str)>, format: Format) -> Value {
     let mut body = Map::new();
-    body.insert("type".to_owned(), "object".into());
+    body.insert("type".into(), "object".into());
     if !ty.description.is_empty() {
-        body.insert("description".to_owned(), ty.description.into());
+        body.insert("description".into(), ty.description.into());
     }
-    let properties: Map<String, Value> =
+    let properties: Map =
         ty.fields_in(versions::current()).map(|field| (field.name.to_owned(), property(ty, field, format))).collect();
     if !properties.is_empty() {
-        body.insert("properties".to_owned(), Value::Object(properties));
+        body.insert("properties".into(), Value::Object(properties));
     }
     let required: Vec<&str> = ty
         .fields_in(versions::current())
@@ -169,10 +169,10 @@ fn structure(ty: &Type, groups: &BTreeSet<(&str, &str)>, format: Format) -> Valu
         .map(|field| field.name)
         .collect();
     if !required.is_empty() {
-        body.insert("required".to_owned(), json!(required));
+        body.insert("required".into(), json!(required));
     }
     if ty.atomic {
-        body.insert("x-kubernetes-map-type".to_owned(), "atomic".into());
+        body.insert("x-kubernetes-map-type".into(), "atomic".into());
     }
     if ty.is_kind {
         let own = (ty.group(), ty.version());
@@ -182,7 +182,7 @@ fn structure(ty: &Type, groups: &BTreeSet<(&str, &str)>, format: Format) -> Valu
             kinds.extend(groups);
         }
         let kinds = kinds.iter().map(|(group, version)| json!({"group": group, "version": version, "kind": ty.name}));
-        body.insert("x-kubernetes-group-version-kind".to_owned(), kinds.collect());
+        body.insert("x-kubernetes-group-version-kind".into(), kinds.collect());
     }
     Value::Object(body)
 }
@@ -196,40 +196,40 @@ fn property(ty: &Type, field: &Field, format: Format) -> Value {
     if format == Format::V3
         && let Some(reference) = body.remove("$ref")
     {
-        body.insert("allOf".to_owned(), json!([{ "$ref": reference }]));
+        body.insert("allOf".into(), json!([{ "$ref": reference }]));
     }
     // In version 2 nothing stands beside a reference.
     if let Some(text) = description(ty, field).filter(|_| !body.contains_key("$ref")) {
-        body.insert("description".to_owned(), text.into());
+        body.insert("description".into(), text.into());
     }
     if let Some(default) = &field.default {
-        body.insert("default".to_owned(), default.clone());
+        body.insert("default".into(), default.into());
     } else if !field.optional && field.shape.structure().is_some() {
-        body.insert("default".to_owned(), json!({}));
+        body.insert("default".into(), json!({}));
     }
     let flags =
         [(field.patch.merge, "merge"), (field.patch.retain_keys, "retainKeys"), (field.patch.replace, "replace")];
     let strategies: Vec<&str> = flags.into_iter().filter_map(|(set, name)| set.then_some(name)).collect();
     if !strategies.is_empty() {
-        body.insert("x-kubernetes-patch-strategy".to_owned(), strategies.join(",").into());
+        body.insert("x-kubernetes-patch-strategy".into(), strategies.join(",").into());
     }
     if let Some(key) = field.patch.key {
-        body.insert("x-kubernetes-patch-merge-key".to_owned(), key.into());
+        body.insert("x-kubernetes-patch-merge-key".into(), key.into());
     }
     let list = match &field.list {
         ListKind::Unset => None,
         ListKind::Atomic => Some("atomic"),
         ListKind::Set => Some("set"),
         ListKind::Map(keys) => {
-            body.insert("x-kubernetes-list-map-keys".to_owned(), json!(keys));
+            body.insert("x-kubernetes-list-map-keys".into(), json!(keys));
             Some("map")
         }
     };
     if let Some(list) = list {
-        body.insert("x-kubernetes-list-type".to_owned(), list.into());
+        body.insert("x-kubernetes-list-type".into(), list.into());
     }
     if field.atomic {
-        body.insert("x-kubernetes-map-type".to_owned(), "atomic".into());
+        body.insert("x-kubernetes-map-type".into(), "atomic".into());
     }
     Value::Object(body)
 }

@@ -1,6 +1,6 @@
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::*;
 
@@ -36,7 +36,7 @@ fn check_references(document: &Value, prefix: &str, schemas: &Value) {
     fn walk(value: &Value, found: &mut BTreeSet<String>) {
         match value {
             Value::Object(map) => map.iter().for_each(|(key, value)| match value {
-                Value::String(target) if key == "$ref" => drop(found.insert(target.clone())),
+                Value::String(target) if key == "$ref" => drop(found.insert(target.into())),
                 value => walk(value, found),
             }),
             Value::Array(items) => items.iter().for_each(|item| walk(item, found)),
@@ -56,7 +56,7 @@ fn check_references(document: &Value, prefix: &str, schemas: &Value) {
 fn the_index_names_documents_by_hash() {
     let api = served();
     let index: Value = serde_json::from_slice(&api.v3_index()).unwrap();
-    let paths: Vec<&String> = index["paths"].as_object().unwrap().keys().collect();
+    let paths: Vec<&kelson_tree::Text> = index["paths"].as_object().unwrap().keys().collect();
     assert_eq!(paths, ["api/v1", "apis/apps/v1"]);
     let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().unwrap();
     let hash = api.v3_group("apis/apps/v1").unwrap().hash;

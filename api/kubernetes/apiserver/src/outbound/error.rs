@@ -59,7 +59,7 @@ impl CallError {
 
     /// An error response: its `Status` object if it has one, otherwise client-go's text for the code.
     pub fn status(method: &Method, code: StatusCode, body: &[u8]) -> CallError {
-        let status = serde_json::from_slice::<serde_json::Value>(body).ok().filter(|body| body["kind"] == "Status");
+        let status = serde_json::from_slice::<kelson_tree::Value>(body).ok().filter(|body| body["kind"] == "Status");
         let given = status.as_ref().and_then(|status| status["message"].as_str()).filter(|text| !text.is_empty());
         let message = match given {
             Some(message) => message.to_string(),

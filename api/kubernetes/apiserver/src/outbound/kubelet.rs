@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kelson_common::tls::{Verifier, load_certificate};
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::{Address, Server, Trust};
 use crate::Error;

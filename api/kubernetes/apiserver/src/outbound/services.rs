@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use kelson_tree::Value;
 use rand::seq::SliceRandom;
-use serde_json::Value;
 
 use super::Address;
 use super::kubelet::{KubeletClient, kubelet_address};

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::Request;
-use kelson_objects::core::{Container, Pod, Service};
+use kelson_objects::tree::core::{Container, Pod, Service};
 use kelson_wire::kube::full;
 use kelson_wire::url::{Escaped, format_url};
 use serde::Deserialize;
@@ -171,7 +171,7 @@ impl Outbound {
 }
 
 /// The number of a Service's `targetPort` in a pod.
-fn container_port(pod: &Pod, target: &serde_json::Value) -> Option<u16> {
+fn container_port(pod: &Pod, target: &kelson_tree::Value) -> Option<u16> {
     let containers = pod.spec().containers().iter().chain(pod.spec().init_containers());
     let named = || containers.flat_map(Container::ports).find(|port| target == port.name());
     let number = target.as_i64().or_else(|| Some(named()?.container_port()))?;

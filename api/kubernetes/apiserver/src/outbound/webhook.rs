@@ -10,8 +10,8 @@ use kelson_common::duration::GoDuration;
 use kelson_generic::admission::WebhookCredentials;
 use kelson_generic::egress::Network;
 use kelson_generic::webhook::Credentials;
+use kelson_tree::Value;
 use kelson_wire::url::format_url;
-use serde_json::Value;
 
 use super::endpoint::identity;
 use super::{Address, CallError, Destination, Outbound, Server, Trust};
@@ -131,7 +131,7 @@ impl Outbound {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kelson_tree::json;
 
     #[test]
     fn paths_and_durations_are_those_of_go() {

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use http::{Request, header};
 use kelson_objects::json_view;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::full;
 use serde::Serialize;
-use serde_json::{Value, json};
 
 use super::Peer;
 use crate::aggregator::DiscoveredResource;
@@ -91,7 +91,7 @@ pub(crate) fn merge(document: &mut Value, peers: &[Peer]) {
 /// The element of `list` that equals `new` at `key`. If there is none, `new` is inserted at `next`, which then moves
 /// behind the element.
 fn entry<'a>(list: &'a mut Value, key: &str, new: Value, next: &mut usize) -> &'a mut Value {
-    let mut elements = if let Value::Array(elements) = list.take() { elements } else { Vec::new() };
+    let mut elements = if let Value::Array(elements) = list.take() { elements } else { Vec::new().into() };
     let found = elements.iter().position(|element| element.pointer(key) == new.pointer(key));
     let position = found.unwrap_or(*next);
     if found.is_none() {

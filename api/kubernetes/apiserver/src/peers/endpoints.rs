@@ -3,10 +3,9 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use kelson_tree::{Value, json};
 use kelson_wire::store::{ListOptions, StoreError};
-use serde_json::{Value, json};
 
-use crate::key_order::sorted;
 use crate::object::text_at;
 use crate::protobuf;
 use crate::server::ServerState;
@@ -36,7 +35,7 @@ pub(crate) async fn announce(gateway: &ServerState, lease: i64) -> Result<(), St
     });
     let store = &gateway.cluster.store;
     let expected = store.get(key(id)).await?.object.map_or(0, |object| object.mod_revision);
-    store.put(key(id), sorted(&value).to_string().into(), expected, lease).await.map(drop)
+    store.put(key(id), value.to_bytes().into(), expected, lease).await.map(drop)
 }
 
 /// Deletes the key of this server.

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use kelson_generic::egress::Network;
 use kelson_generic::metrics::Metric;
-use kelson_schema::features::Feature;
+use kelson_kinds::features::Feature;
 
 use crate::aggregator::{self, ForwardedRequest};
 use crate::cluster::{ClusterState, identity};

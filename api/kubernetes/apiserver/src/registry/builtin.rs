@@ -1,10 +1,10 @@
-//! The resources of Kubernetes, made from [`kelson_schema::resources`].
+//! The resources of Kubernetes, made from [`kelson_kinds::resources`].
 
 use std::sync::{Arc, LazyLock};
 
-use kelson_schema::resources::{self, BuiltinResource};
-use kelson_schema::strategy::{Beta, SelectableField, Strategy};
-use kelson_schema::versions::RELEASES;
+use kelson_kinds::resources::{self, BuiltinResource};
+use kelson_kinds::strategy::{Beta, SelectableField, Strategy};
+use kelson_kinds::versions::RELEASES;
 
 use super::resource::{Field, ObjectType, Resource, resource_labels};
 

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use kelson_tree::{Map, Value};
 use rustc_hash::{FxHashMap, FxHashSet};
-use serde_json::{Map, Value};
 
 use super::builtin::builtin;
 use super::codec::api_version_of;
@@ -89,7 +89,7 @@ impl Served {
     /// # Errors
     /// The conversion webhook failed.
     pub fn to_served(&self, object: &mut Value) -> Result<(), ConversionError> {
-        self.convert(object, &self.resource, self.resource.strategy.conversion.to_served)
+        self.convert(object, &self.resource, self.resource.strategy.converter.to_served)
     }
 
     /// Converts an object of this version to that of [`Storage::resource`]. A custom resource may have any version.
@@ -97,15 +97,10 @@ impl Served {
     /// # Errors
     /// The conversion webhook failed.
     pub fn to_storage(&self, object: &mut Value) -> Result<(), ConversionError> {
-        self.convert(object, &self.storage.resource, self.resource.strategy.conversion.to_storage)
+        self.convert(object, &self.storage.resource, self.resource.strategy.converter.to_storage)
     }
 
-    fn convert(
-        &self,
-        object: &mut Value,
-        target: &Resource,
-        builtin: fn(&mut Map<String, Value>),
-    ) -> Result<(), ConversionError> {
+    fn convert(&self, object: &mut Value, target: &Resource, builtin: fn(&mut Map)) -> Result<(), ConversionError> {
         if let Some(codec) = &target.codec {
             return codec.convert(object, &target.api_version()).map_err(ConversionError);
         }
@@ -221,7 +216,7 @@ pub fn builtin_resources(
 impl Catalog {
     /// The stable built-in resources with empty caches.
     pub fn idle() -> Catalog {
-        let minor = kelson_schema::versions::current();
+        let minor = kelson_kinds::versions::current();
         Catalog::new(builtin_resources(minor, |resource| resource.strategy.beta.is_none(), Storage::none))
     }
 }

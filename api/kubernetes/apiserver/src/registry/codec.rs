@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kelson_schema::custom::CustomType;
-use kelson_schema::json_scan;
-use serde_json::Value;
+use kelson_kinds::custom::CustomType;
+use kelson_kinds::json_scan;
+use kelson_tree::Value;
 use tokio_util::sync::CancellationToken;
 
 /// Converts an object to an `apiVersion`, or says why it cannot.
@@ -84,8 +84,8 @@ impl Codec {
             self.has_other_versions.store(true, Ordering::Release);
         }
         if let Some(ty) = self.type_of(object) {
-            ty.prune(object);
-            ty.apply_defaults(object);
+            ty.prune_stored(object);
+            ty.add_defaults(object);
         }
     }
 
@@ -142,7 +142,7 @@ impl Codec {
     /// Prunes the result of a conversion.
     pub fn prune(&self, object: &mut Value) {
         if let Some(ty) = self.type_of(object) {
-            ty.prune_converted(object);
+            ty.prune_unknown(object);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kelson_common::strconv::parse_bool;
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
 
 use super::builtin::builtin;
 use super::resource::Resource;

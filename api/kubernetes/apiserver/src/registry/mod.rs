@@ -13,8 +13,8 @@ pub use builtin::builtin;
 pub use catalog::{Catalog, ConversionError, GroupVersion, Served, builtin_resources};
 pub use codec::{Codec, Converter, with_api_version};
 pub use enablement::RuntimeConfig;
-pub use kelson_schema::Subresource;
-pub use kelson_schema::strategy::Generation;
+pub use kelson_kinds::Subresource;
+pub use kelson_kinds::strategy::Generation;
 pub use resource::{Field, ObjectType, Resource, ResourceLabels, Scale, resource_labels};
 pub use storage::Storage;
 

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use kelson_schema::Subresource;
-use kelson_schema::custom::CustomType;
-use kelson_schema::resources::{self, ALL_VERBS};
-use kelson_schema::schema::Type;
-use kelson_schema::strategy::{Generation, Strategy};
-use serde_json::Value;
+use kelson_kinds::Subresource;
+use kelson_kinds::custom::CustomType;
+use kelson_kinds::resources::{self, ALL_VERBS};
+use kelson_kinds::schema::Type;
+use kelson_kinds::strategy::{Generation, Strategy};
+use kelson_tree::Value;
 
 use super::codec::{Codec, api_version_of};
 use crate::json_scan;
@@ -174,7 +174,7 @@ impl Resource {
         let (Some(other), Ok(Value::Object(mut event))) = (other, serde_json::from_slice(&stored)) else {
             return stored;
         };
-        (other.strategy.conversion.to_storage)(&mut event);
+        (other.strategy.converter.to_storage)(&mut event);
         event.insert("apiVersion".into(), self.api_version().into());
         Value::Object(event).to_string().into()
     }

@@ -1,8 +1,8 @@
 //! The `Scale` of an object, and the place of its replicas.
 
+use kelson_tree::{Value, json};
 use kelson_wire::kube::meta::LabelSelector;
 use serde::Deserialize;
-use serde_json::{Value, json};
 
 use super::Scale;
 use crate::nesting::MAX_STORED;
@@ -21,9 +21,12 @@ pub(crate) fn of(paths: &Scale, object: &Value, revision: i64) -> Value {
             .iter()
             .map(|(key, value)| format!("{key}={}", value.as_str().unwrap_or_default()))
             .collect::<Vec<_>>()
-            .join(","),
-        Some(selector) => LabelSelector::deserialize(selector).map(|one| selector_text(&one)).unwrap_or_default(),
-        None => String::new(),
+            .join(",")
+            .into(),
+        Some(selector) => {
+            LabelSelector::deserialize(selector).map(|one| selector_text(&one)).unwrap_or_default().into()
+        }
+        None => String::new().into(),
     };
     let mut scale = json!({
         "kind": "Scale",

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
+use kelson_tree::Value;
 use kelson_wire::store::Store;
-use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::resource::Resource;
-use crate::cache::{self, Cache, Entry};
+use crate::cache::{self, Cache, Entry, Trees};
 use crate::cluster::key_prefix::Prefix;
 
 /// The objects of one resource as the store has them, which all of its versions share.
@@ -23,8 +23,8 @@ pub struct Storage {
 
 impl Storage {
     /// Starts the watch cache of a resource.
-    pub fn start(resource: Arc<Resource>, store: Arc<dyn Store>, prefix: &Prefix) -> Arc<Storage> {
-        let cache = Arc::new(Cache::new(resource.clone(), prefix.clone()));
+    pub fn start(resource: Arc<Resource>, store: Arc<dyn Store>, prefix: &Prefix, trees: &Arc<Trees>) -> Arc<Storage> {
+        let cache = Arc::new(Cache::new(resource.clone(), prefix.clone()).with_trees(trees.clone()));
         // The defaults that a stored object gets depend on the gates.
         let run = FeatureGates::current().scope(cache::run(cache.clone(), store));
         let reflector = AbortOnDropHandle::new(tokio::spawn(run));

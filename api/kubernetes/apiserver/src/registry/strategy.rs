@@ -4,36 +4,37 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
-use kelson_schema::features::drop_disabled_fields;
+use kelson_kinds::defaults;
+use kelson_kinds::features::drop_disabled_fields;
+use kelson_kinds::schema::{self, Type};
+use kelson_kinds::table::{self, Include};
+use kelson_kinds::validate;
+use kelson_tree::Value;
 use kelson_wire::clock;
 use kelson_wire::kube::GroupVersion;
-use serde_json::Value;
 
 use super::{ObjectType, Resource, Subresource};
 use crate::custom;
-use crate::defaults;
 use crate::object::metadata_text;
-use crate::patch::{self, JsonPatchError, PatchError, PatchKind};
+use crate::patch::PatchKind;
 use crate::request::negotiation::{self, Encoding};
-use crate::schema::{self, Type};
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::table::{self, Include};
-use crate::validate;
+use kelson_kinds::patch::{self, JsonPatchError, PatchError};
 
 /// The schema of a built-in kind.
 fn kind(group: &str, version: &str, name: &str) -> ApiResult<&'static Type> {
     schema::kind(group, version, name).ok_or_else(|| StatusError::internal(format!("no schema for {name}")))
 }
 
-/// A request body as a tree, and a message for each field that occurs twice.
+/// A request body as a tree, and a message for each field that occurs twice. JSON shares its equal parts with a model.
 ///
 /// # Errors
 /// 400 for malformed text, 415 for an unknown media type.
-pub fn parse(headers: &HeaderMap, body: &Bytes) -> ApiResult<(Value, Vec<String>)> {
+pub fn parse(headers: &HeaderMap, body: &Bytes, model: &Value) -> ApiResult<(Value, Vec<String>)> {
     match negotiation::encoding(headers)? {
         // Its numbered fields cannot be misspelt.
         Encoding::Protobuf => Ok((negotiation::decode(headers, body)?, Vec::new())),
-        Encoding::Json => validate::parse_strict(body).map_err(negotiation::malformed),
+        Encoding::Json => validate::parse_strict_beside(body, model).map_err(negotiation::malformed),
         Encoding::Yaml => validate::parse_strict_yaml(body).map_err(negotiation::malformed_yaml),
     }
 }
@@ -95,7 +96,7 @@ pub fn create(resource: &Resource, value: &mut Value) -> ApiResult<()> {
         }
         ObjectType::Custom(object) => {
             let mut errors = validate::custom_metadata(value, None, resource.namespaced);
-            object.validate(value, None, &mut errors);
+            object.check(value, None, &mut errors);
             custom::normalize_numbers(value);
             errors.0
         }
@@ -107,7 +108,7 @@ pub fn create(resource: &Resource, value: &mut Value) -> ApiResult<()> {
 pub fn add_defaults(resource: &Resource, value: &mut Value) {
     match &resource.object {
         ObjectType::BuiltIn(ty) => defaults::apply(value, ty),
-        ObjectType::Custom(object) => object.apply_defaults(value),
+        ObjectType::Custom(object) => object.add_defaults(value),
     }
 }
 
@@ -179,8 +180,8 @@ pub fn update(
             }
             let mut errors = validate::custom_metadata(new, Some(old), resource.namespaced);
             warnings = match subresource {
-                Some(Subresource::Status) => object.validate_status(new, old, &mut errors),
-                _ => object.validate(new, Some(old), &mut errors),
+                Some(Subresource::Status) => object.check_status(new, old, &mut errors),
+                _ => object.check(new, Some(old), &mut errors),
             };
             custom::normalize_numbers(new);
             errors.0
@@ -277,7 +278,7 @@ fn check_type((group, version, kind): (&str, &str, &str), object: &Value) -> Api
 }
 
 /// The column definitions of a resource's tables.
-pub fn columns(resource: &Resource) -> &Value {
+pub fn columns(resource: &Resource) -> &serde_json::Value {
     match &resource.object {
         ObjectType::BuiltIn(_) => table::columns(&resource.group, &resource.plural),
         ObjectType::Custom(object) => &object.columns.definitions,
@@ -293,7 +294,8 @@ pub fn append_row(resource: &Resource, text: &[u8], to: &mut Vec<u8>) -> ApiResu
     let written = match &resource.object {
         ObjectType::BuiltIn(_) => resource.strategy.table.write_row(text, now, Include::None, to),
         ObjectType::Custom(object) => {
-            table::write_cells(&object.columns.cells_of_text(text, now), text, Include::None, to)
+            let cells: Vec<Value> = object.columns.cells_of_text(text, now).iter().map(Value::from).collect();
+            table::write_cells(&cells, text, Include::None, to)
         }
     };
     written.map_err(StatusError::internal)

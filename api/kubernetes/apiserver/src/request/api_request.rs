@@ -16,7 +16,6 @@ use crate::aggregator::Aggregator;
 use crate::auth::{AccessControl, Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::cache::Cache;
 use crate::cluster::ClusterState;
-use crate::fast_path::FastPaths;
 use crate::registry::Resource;
 use crate::status::{Answer, ApiResult, StatusError};
 
@@ -29,7 +28,6 @@ pub(crate) struct ApiRequest<'a> {
     pub access: &'a AccessControl,
     pub admission: &'a AdmissionState,
     pub aggregator: &'a Aggregator,
-    pub fast_paths: &'a FastPaths,
     /// Runs a further request that this one causes. The server passes it in, because admission lies below the handlers.
     pub dispatch: Dispatch,
     pub user: &'a User,
@@ -40,7 +38,7 @@ pub(crate) struct ApiRequest<'a> {
     pub accept: Accept,
     pub parts: &'a http::request::Parts,
     pub body: &'a Bytes,
-    /// Whether the caller is a part of the same process, which may take a fast path with the same result.
+    /// Whether the caller is a part of the same process.
     pub internal: bool,
     pub notes: &'a Notes,
     /// When the request gets 504, unless it is long-running.

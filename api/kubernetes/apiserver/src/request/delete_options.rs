@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 use http::HeaderMap;
+use kelson_kinds::features::{self, Gate};
+use kelson_kinds::validate::{Errors, Path};
 use kelson_objects::json_view;
-use kelson_schema::features::{self, Gate};
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::negotiation::{self, Encoding};
 use super::query::{Query, check_dry_run};
 use crate::status::{ApiResult, StatusError};
-use crate::validate::{Errors, Path};
 
 /// Longest body that is read without a tree, in bytes.
 const MAX_PLAIN_BODY: usize = 250;
@@ -149,7 +149,7 @@ impl DeleteOptions {
     /// # Errors
     /// 400 for a value of another shape, 422 for options that contradict each other.
     pub fn from_value(value: Value) -> ApiResult<DeleteOptions> {
-        let options: DeleteOptions = serde_json::from_value(value).map_err(|error| {
+        let options: DeleteOptions = kelson_tree::from_value(value).map_err(|error| {
             let why = format!("DeleteOptions in version \"v1\" cannot be handled as a DeleteOptions: {error}");
             StatusError::bad_request(why)
         })?;

@@ -1,10 +1,10 @@
 //! The rules for the options of lists and watches.
 
-use kelson_schema::features::{self, Feature};
+use kelson_kinds::features::{self, Feature};
+use kelson_kinds::validate::{Errors, Path};
 
 use super::query::Query;
 use crate::status::{ApiResult, StatusError};
-use crate::validate::{Errors, Path};
 
 const MATCH: &str = "resourceVersionMatch";
 const INITIAL_EVENTS: &str = "sendInitialEvents";

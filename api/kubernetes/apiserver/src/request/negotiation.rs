@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, header};
-use serde_json::Value;
+use kelson_kinds::validate;
+use kelson_tree::Value;
 
 use crate::protobuf;
 use crate::status::{ApiResult, StatusError};
-use crate::validate;
 
 /// The shape in which objects go out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -165,10 +165,10 @@ impl Encoding {
 
     /// JSON text in this encoding, or as it is if its kind has no such form. Returns the encoding that it has.
     pub fn of_json(self, text: Bytes) -> (Bytes, Encoding) {
-        let parsed = || serde_json::from_slice::<Value>(&text).ok();
+        let parsed = || kelson_tree::parse(&text).ok();
         let encoded = match self {
             Encoding::Json => None,
-            Encoding::Yaml => parsed().and_then(|value| kelson_common::yaml::from_json(&value).ok()),
+            Encoding::Yaml => parsed().and_then(|value| kelson_common::yaml::from_json(&value.into()).ok()),
             Encoding::Protobuf => protobuf::encode_text(&text),
         };
         encoded.map_or((text, Encoding::Json), |encoded| (encoded.into(), self))

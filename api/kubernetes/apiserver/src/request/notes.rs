@@ -49,6 +49,7 @@ impl Notes {
     }
 
     /// The warnings so far.
+    #[cfg(test)]
     pub fn warnings(&self) -> Vec<String> {
         self.warnings.lock().clone()
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Method, Request, header};
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::ApiRequest;
 use super::negotiation::JSON;

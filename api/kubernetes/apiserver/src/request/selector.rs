@@ -1,8 +1,8 @@
 //! Label and field selectors: their text form, and matching against encoded objects.
 
 use bytes::Bytes;
-use kelson_schema::versions;
-use serde_json::{Value, json};
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 
 use super::label_rules::{Label, LabelRules};
 use super::query::Query;

@@ -1,7 +1,9 @@
 //! Whether a user may do something.
 
-use kelson_schema::versions;
-use serde_json::{Value, json};
+use kelson_kinds::validate;
+use kelson_kinds::validate::read::{list, text};
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 
 use crate::auth::{Attributes, ResourceAttributes, User};
 use crate::object::metadata_text;
@@ -9,8 +11,6 @@ use crate::request::ApiRequest;
 use crate::request::fields::{self, FieldRequirement};
 use crate::request::selector::{is_label_requirement, is_label_selector};
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::validate;
-use crate::validate::read::{list, text};
 
 /// `SubjectAccessReview`.
 pub async fn subject(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()> {
@@ -120,8 +120,8 @@ fn user(spec: &Value) -> User {
     User {
         name: text("user"),
         uid: text("uid"),
-        groups: serde_json::from_value(spec["groups"].clone()).unwrap_or_default(),
-        extra: serde_json::from_value(spec["extra"].clone()).unwrap_or_default(),
+        groups: kelson_tree::from_value(spec["groups"].clone()).unwrap_or_default(),
+        extra: kelson_tree::from_value(spec["extra"].clone()).unwrap_or_default(),
     }
 }
 

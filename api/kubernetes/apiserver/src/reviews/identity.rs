@@ -1,7 +1,7 @@
 //! The user of a token, or of this request.
 
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
-use serde_json::{Value, json};
 
 use crate::auth::User;
 use crate::request::ApiRequest;
@@ -14,7 +14,7 @@ pub async fn token(request: &ApiRequest<'_>, review: &mut Value) -> ApiResult<()
     if token.is_empty() {
         return Err(StatusError::bad_request("token is required for TokenReview in authentication"));
     }
-    let wanted: Vec<String> = serde_json::from_value(review["spec"]["audiences"].clone()).unwrap_or_default();
+    let wanted: Vec<String> = kelson_tree::from_value(review["spec"]["audiences"].clone()).unwrap_or_default();
     let audiences = if wanted.is_empty() { &authenticator.audiences } else { &wanted };
     review["status"] = match authenticator.token(request.cluster, token, audiences).await {
         Ok(found) => {

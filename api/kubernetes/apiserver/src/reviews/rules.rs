@@ -1,6 +1,6 @@
 //! Everything that a user may do in a namespace.
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use crate::auth::AuthorizationMode;
 use crate::auth::node::node_of;

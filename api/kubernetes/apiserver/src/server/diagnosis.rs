@@ -9,7 +9,7 @@ use http::{Response, StatusCode, header};
 use kelson_common::prometheus::{CONTENT_TYPE, TextWriter};
 use kelson_generic::metrics::{Metric, Registry};
 use kelson_generic::zpages::{Component, NOT_ACCEPTABLE};
-use kelson_schema::features::Feature;
+use kelson_kinds::features::Feature;
 use kelson_wire::kube::{Body, full};
 
 use super::{ServerState, health};
@@ -84,7 +84,7 @@ pub async fn check_upgrade(server: &ServerState, user: &User, info: &RequestInfo
             _ => Err(StatusError::no_such_path()),
         }
     });
-    Ok(json(serde_json::json!(server.offload.run(true, work).await?)))
+    Ok(json(kelson_tree::json!(server.offload.run(true, work).await?)))
 }
 
 /// A store that does not answer in time is left out.
@@ -126,11 +126,20 @@ fn metrics(server: &ServerState) -> String {
     server.access.authorizer.update_metrics();
     kelson_generic::storage::count_requests(&server.cluster.registry);
     let mut text = server.metrics.text(load, &server.cluster.catalog.load());
-    server.fast_paths.write_metric(&mut TextWriter::new(&mut text));
+    write_fast_paths(&mut TextWriter::new(&mut text));
     server.admission.metrics.write(&mut TextWriter::new(&mut text));
     exposition::write_build_info(&mut TextWriter::new(&mut text), server.cluster.config.version);
     for registry in [&current, &server.cluster.registry, &server.metrics.health] {
         registry.write(&mut TextWriter::new(&mut text));
     }
     text
+}
+
+/// A released metric. All writes take one path, so its counters stay at 0.
+fn write_fast_paths(out: &mut TextWriter<'_>) {
+    const METRIC: &str = "kelson_fast_path_writes_total";
+    out.describe(METRIC, kelson_common::prometheus::Kind::Counter, "Deprecated: the API server has no fast paths.");
+    for path in ["repeated_pod", "binding", "status", "deletion", "event", "lease", "managed_fields", "members"] {
+        out.sample(METRIC, &[("path", &path)], 0);
+    }
 }

@@ -6,13 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
-use kelson_schema::features::{self, Feature};
-use kelson_schema::resources::{self, BuiltinResource};
-use kelson_schema::versions;
+use kelson_kinds::features::{self, Feature};
+use kelson_kinds::resources::{self, BuiltinResource};
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, full};
 use parking_lot::{Mutex, MutexGuard};
 use rustc_hash::FxHashMap;
-use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::presentation::KeptGzip;

@@ -248,7 +248,6 @@ impl Exchange<'_> {
             access: &gateway.access,
             admission: &gateway.admission,
             aggregator: &gateway.aggregator,
-            fast_paths: &gateway.fast_paths,
             dispatch: dispatch::run_nested,
             user,
             verb,

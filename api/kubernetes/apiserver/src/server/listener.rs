@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use http::{Request, Response, header};
-use kelson_schema::features::Feature;
+use kelson_kinds::features::Feature;
 use kelson_wire::kube::Body;
 use kelson_wire::panics;
 use kelson_wire::serve::{Accepted, ConnectionLimits, Listener, ResponseFuture};

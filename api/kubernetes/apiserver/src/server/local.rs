@@ -12,7 +12,7 @@ use super::body::RequestBody;
 use super::{ServerState, exchange, recovery};
 use crate::User;
 
-/// A client that calls the gateway as `user`, and may take fast paths.
+/// A client that calls the gateway as `user`.
 pub fn transport(server: Arc<ServerState>, user: User) -> Arc<dyn Transport> {
     Arc::new(LocalTransport { server, user })
 }

@@ -6,8 +6,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
-use kelson_schema::features::{self, Feature};
-use kelson_schema::versions;
+use kelson_kinds::features::{self, Feature};
+use kelson_kinds::schema;
+use kelson_kinds::versions;
 use kelson_wire::kube::{Body, full};
 use parking_lot::Mutex;
 
@@ -19,7 +20,6 @@ use crate::registry::{Catalog, ObjectType, Resource, builtin};
 use crate::request::info::RequestInfo;
 use crate::request::negotiation;
 use crate::request::route::Route;
-use crate::schema;
 use crate::status::{Answer, StatusError, moved, response_with};
 use crate::{Config, KubernetesVersion};
 

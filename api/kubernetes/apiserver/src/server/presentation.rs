@@ -223,7 +223,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_kept_compressed_form_serves_only_clients_that_want_the_same_text() {
-        let text = serde_json::json!((0..100_000).collect::<Vec<_>>());
+        let text = kelson_tree::json!((0..100_000).collect::<Vec<_>>());
         let kept = KeptGzip::default();
         let read = async |is_pretty: bool| {
             let mut response = crate::status::json(text.clone());
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn indentation_does_not_depend_on_the_pieces() {
-        let value = serde_json::json!({"a": [1, {"b": "x\\\"{,:] "}, [], {}], "c": {"d": null}, "e\\": ""});
+        let value = kelson_tree::json!({"a": [1, {"b": "x\\\"{,:] "}, [], {}], "c": {"d": null}, "e\\": ""});
         for size in [1, 3, 100] {
             let mut indenter = Indenter::default();
             let text = value.to_string();

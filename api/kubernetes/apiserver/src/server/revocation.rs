@@ -10,9 +10,9 @@ use futures_util::future::BoxFuture;
 use http::{Extensions, Response};
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
+use kelson_tree::Value;
 use kelson_wire::kube::{Body, BoxError, ObjectMeta, timestamp};
 use serde::Deserialize;
-use serde_json::Value;
 
 use super::state::ServerState;
 use crate::auth::CertificateCheck;

@@ -21,7 +21,6 @@ use crate::audit::AuditRecorder;
 use crate::auth::AccessControl;
 use crate::cluster::ClusterState;
 use crate::controlplane::progress::StartProgress;
-use crate::fast_path::FastPaths;
 use crate::interceptor::Interceptor;
 use crate::peers::Peers;
 use crate::upgrade_check::RecentRequests;
@@ -33,7 +32,6 @@ pub(crate) struct ServerState {
     pub admission: AdmissionState,
     pub aggregator: Aggregator,
     pub peers: Peers,
-    pub fast_paths: FastPaths,
     /// Only test clusters have one.
     pub interceptor: Option<Arc<dyn Interceptor>>,
     pub discovery: DiscoveryCache,

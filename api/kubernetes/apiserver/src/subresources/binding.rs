@@ -1,25 +1,24 @@
 //! `pods/binding`: a scheduler's decision becomes the pod's node.
 
 use kelson_generic::config_file::aggregate;
+use kelson_kinds::{schema, validate};
+use kelson_tree::{Map, Value, json};
 use kelson_wire::kube::timestamp;
-use serde_json::{Map, Value, json};
 
 use crate::admission::{self, Attributes};
 use crate::object::{list_at, metadata_text, text_at};
 use crate::registry::Subresource;
 use crate::request::ApiRequest;
 use crate::status::{Answer, ApiResult, StatusError};
-use crate::{Feature, fast_path, handlers, schema, validate};
+use crate::{Feature, handlers};
 
 /// `POST` to `pods/<name>/binding`, or to `bindings` with the pod's name in the body.
 pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
-    if !fast_path::binding::bind(request).await? {
-        Box::pin(bind_tree(request)).await?;
-    }
+    Box::pin(admit_and_bind(request)).await?;
     Ok(handlers::success_created(request))
 }
 
-async fn bind_tree(request: &ApiRequest<'_>) -> ApiResult<()> {
+async fn admit_and_bind(request: &ApiRequest<'_>) -> ApiResult<()> {
     let mut body = handlers::decode_exchanged(request)?;
     let mut attributes = Attributes::unstored(request, &body, request.query.dry_run()?);
     admission::mutate(&mut attributes, &mut body).await?;
@@ -108,7 +107,7 @@ fn bind(request: &ApiRequest<'_>, pod: &mut Value, node: &str, uid: &str) -> Api
 }
 
 /// The condition `PodScheduled`, now true.
-fn set_scheduled(status: &mut Map<String, Value>) {
+fn set_scheduled(status: &mut Map) {
     let conditions = status.entry("conditions").or_insert_with(|| json!([]));
     let Some(conditions) = conditions.as_array_mut() else { return };
     let now = timestamp::now();

@@ -1,10 +1,11 @@
 //! The kubelet that serves logs, streams and the proxy of a node.
 
+use kelson_kinds::validate::read::text;
+
 use crate::cluster::ClusterState;
 use crate::object::metadata_text;
 use crate::outbound::{Server, kubelet_address};
 use crate::status::{ApiResult, StatusError};
-use crate::validate::read::text;
 
 /// The kubelet of a node.
 ///

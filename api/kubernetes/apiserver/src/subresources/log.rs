@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
+use kelson_tree::Value;
 use kelson_wire::kube::{Body, full};
 use kelson_wire::url::format_url;
-use serde_json::Value;
 
 use crate::object::{list_at, text_at};
 use crate::outbound::Trust;

@@ -1,7 +1,7 @@
 //! The `scale` subresource: replicas, and nothing else, of whatever has them.
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use crate::cluster::CurrentObject;
 use crate::field_manager::scale::{ScaleEntries, field_manager};
@@ -131,7 +131,7 @@ async fn write(request: &ApiRequest<'_>, change: &Change) -> ApiResult<Value> {
         Ok(value)
     })
     .await?;
-    let text = request.target.served.present(&outcome.bytes)?;
+    let text = request.target.served.present(&outcome.object.text)?;
     let value: Value = serde_json::from_slice(&text).map_err(StatusError::internal)?;
     Ok(scale::of(paths, &value, outcome.revision))
 }

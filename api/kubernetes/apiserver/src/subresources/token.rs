@@ -3,10 +3,10 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use http::StatusCode;
-use kelson_schema::features::{self, FeatureGates, Gate};
+use kelson_kinds::features::{self, FeatureGates, Gate};
+use kelson_tree::{Value, json};
 use kelson_wire::clock;
 use kelson_wire::kube::{GroupVersion, timestamp};
-use serde_json::{Value, json};
 
 use crate::admission::{self, Attributes};
 use crate::auth::enrollment::{self, MAX_DERIVED_SECONDS};
@@ -41,7 +41,7 @@ pub(crate) async fn create(request: &ApiRequest<'_>) -> Answer {
     check_names(request, &body, &account)?;
     let uid = metadata_text(&account, "uid");
 
-    let mut audiences: Vec<String> = serde_json::from_value(body["spec"]["audiences"].clone()).unwrap_or_default();
+    let mut audiences: Vec<String> = kelson_tree::from_value(body["spec"]["audiences"].clone()).unwrap_or_default();
     if audiences.is_empty() {
         audiences = request.access.authenticator.audiences.clone();
     }
@@ -172,7 +172,7 @@ fn is_webhook_reference(api_version: &str, kind: &str) -> bool {
 fn check_attestations(spec: &Value, audiences: &[String]) -> ApiResult<()> {
     let reference = |field: &str| spec["boundObjectRef"][field].as_str().unwrap_or("");
     let attestations = &spec["attestations"];
-    let count = attestations.as_object().map_or(0, serde_json::Map::len);
+    let count = attestations.as_object().map_or(0, kelson_tree::Map::len);
     let invalid = |why: &str| Cause::invalid("spec.attestations", &format!("{attestations}: {why}"));
 
     let mut causes = Vec::new();

@@ -1,7 +1,7 @@
 //! What users may do: the default policy, roles and bindings, kubelets, impersonation.
 
 use http::Method;
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::{Cluster, MAPS, PODS, Reply, config_map, pod, poll};
 use crate::{Config, User};

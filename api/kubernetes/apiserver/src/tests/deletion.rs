@@ -68,7 +68,7 @@ async fn watches_see_the_marks_of_a_pod_before_it_goes() {
             assert_eq!(events.brief().await, ("MODIFIED".into(), name.into()));
         }
         if name == "evicted" {
-            // An eviction never takes the fast path. Its first write is the condition DisruptionTarget.
+            // The first write of an eviction is the condition DisruptionTarget.
             let eviction = json!({
                 "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": at_once,
             });

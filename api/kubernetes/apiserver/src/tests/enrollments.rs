@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::Method;
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::{Cluster, poll};
 use crate::auth::{BoundObject, ClientCertificate, ConnectionIdentity, KubernetesClaims, TokenClaims};

@@ -156,7 +156,7 @@ async fn only_the_list_of_a_built_in_kind_names_the_kind() {
     wanted.as_object_mut().unwrap().retain(|name, _| name != "apiVersion" && name != "kind");
     assert_eq!(cluster.get(MAPS).await.ok()["items"], json!([wanted]));
     let yaml = cluster.get_as(MAPS, "application/yaml").await.text;
-    assert_eq!(kelson_common::yaml::to_json(&yaml).unwrap().value["items"], json!([wanted]));
+    assert_eq!(kelson_common::yaml::to_json(&yaml).unwrap().value["items"], serde_json::json!([wanted]));
     assert_eq!(cluster.delete(MAPS, json!({})).await.ok()["items"], json!([wanted]));
 }
 

@@ -321,10 +321,7 @@ async fn a_watch_over_a_websocket_has_one_event_in_each_message() {
         for name in ["a", "b"] {
             let message = tokio::time::timeout(DEADLINE, socket.next()).await.unwrap().unwrap().unwrap();
             if message.is_text() {
-                assert_eq!(
-                    serde_json::from_slice::<Value>(&message.into_data()).unwrap()["object"]["metadata"]["name"],
-                    name
-                );
+                assert_eq!(kelson_tree::parse(&message.into_data()).unwrap()["object"]["metadata"]["name"], name);
             } else {
                 assert!(accept.ends_with("protobuf") && message.into_data().starts_with(b"\n\x05ADDED"));
             }

@@ -3,19 +3,20 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::Method;
+use kelson_kinds::validate;
+use kelson_tree::{Value, json};
 use kelson_wire::store::Store as _;
 use rcgen::{CertificateParams, KeyPair};
-use serde_json::{Value, json};
 
 use super::{Cluster, PODS, Reply, pod, poll};
-use crate::{User, patch, validate};
+use crate::User;
 
 const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
 const CLAIMS: &str = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims";
 const REGISTRATION: &str = "/apis/admissionregistration.k8s.io/v1";
 
 fn merged(object: Value, changes: &Value) -> Value {
-    patch::merge(object, changes.clone()).unwrap()
+    kelson_kinds::patch::merge(object, changes.clone()).unwrap()
 }
 
 fn is_invalid(reply: &Reply, cause: &str) -> bool {
@@ -67,7 +68,8 @@ async fn run_cases(section: &str) {
         let is_right = match case["error"].as_str() {
             Some(cause) => is_invalid(&reply, cause),
             None => {
-                let holds = |(at, value): (&String, &Value)| reply.body.pointer(at).unwrap_or(&Value::Null) == value;
+                let holds =
+                    |(at, value): (&kelson_tree::Text, &Value)| reply.body.pointer(at).unwrap_or(&Value::Null) == value;
                 reply.code.is_success() && case["result"].as_object().unwrap().iter().all(holds)
             }
         };

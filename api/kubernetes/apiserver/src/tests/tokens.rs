@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use http::{HeaderValue, Method, header};
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::{Cluster, PODS, pod, poll};
 use crate::auth::{ConnectionIdentity, TokenClaims};

@@ -5,7 +5,7 @@ use super::*;
 use crate::upgrade_check::{FindingEffect, OBJECTS_PATH, REQUESTS_PATH, UpgradeReport};
 
 async fn check(cluster: &Cluster) -> UpgradeReport {
-    let page = async |path: &str| serde_json::from_value::<UpgradeReport>(cluster.get(path).await.ok()).unwrap();
+    let page = async |path: &str| kelson_tree::from_value::<UpgradeReport>(cluster.get(path).await.ok()).unwrap();
     let mut report = page(REQUESTS_PATH).await;
     loop {
         report.add(page(&format!("{OBJECTS_PATH}?continue={}", report.next_page)).await);

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, header};
-use kelson_schema::features::{FeatureGates, Gate, GateError};
+use kelson_kinds::features::{FeatureGates, Gate, GateError};
+use kelson_kinds::validate::parse_strict_yaml;
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{GroupVersion, timestamp};
-use serde_json::{Value, json};
 
 use super::outcome::WriteOutcome;
 use super::recent_requests::{RecentRequests, RequestContent};
@@ -18,8 +20,6 @@ use crate::patch::PatchKind;
 use crate::registry::{Resource, Served, builtin, strategy};
 use crate::request::negotiation;
 use crate::status::ApiResult;
-use crate::validate::parse_strict_yaml;
-use crate::validate::read::list;
 
 /// A page ends after this many objects, or after this time.
 const PAGE_OBJECTS: usize = if cfg!(test) { 50 } else { 2_000 };

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Map, Value};
+use kelson_kinds::validate::read::{list, text};
+use kelson_tree::{Map, Value};
 
 use super::report::{Finding, FindingEffect};
 use crate::handlers;
 use crate::registry::{Served, strategy};
 use crate::status::ApiResult;
-use crate::validate::read::{list, text};
 
 /// Findings of one object.
 const MAX_FINDINGS: usize = 20;

@@ -12,7 +12,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use http::header;
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
 use parking_lot::Mutex;
 
 use crate::Config;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::Value as Json;
+use super::borrowed::Json;
 
 use super::data::{BuiltMap, Items, Key, List, Map, Text, Value};
 use crate::error::{EvaluationError, Outcome, fail, no_overload};
@@ -18,7 +18,7 @@ const HEADER_SIZE: usize = 64;
 const SKIP_EFFORT: usize = 8;
 
 /// Converts a part of JSON, and counts the work for a string with a format.
-fn convert<'v>(json: &'v Json, schema: Option<&'v dyn ValueSchema>, meter: &Meter) -> Outcome<Value<'v>> {
+fn convert<'v>(json: Json<'v>, schema: Option<&'v dyn ValueSchema>, meter: &Meter) -> Outcome<Value<'v>> {
     let value = Value::from_part(json, schema);
     if let Json::String(text) = json
         && !matches!(value, Ok(Value::String(_)))
@@ -52,7 +52,7 @@ impl<'v> List<'v> {
     pub(crate) fn get(&self, at: usize, meter: &Meter) -> Outcome<Value<'v>> {
         meter.visit()?;
         match &self.items {
-            Items::Json(items) => convert(&items[at], self.schema.and_then(|schema| schema.facts().elements), meter),
+            Items::Json(items) => convert(items.get(at), self.schema.and_then(|schema| schema.facts().elements), meter),
             Items::Built(items, _) => Ok(items[at].clone()),
         }
     }
@@ -105,12 +105,12 @@ impl<'v> Map<'v> {
             }
             (Map::Json { schema: None, .. }, None) => Ok(None),
             (Map::Json { .. }, None) => no_overload(),
-            (Map::Json { entries, schema: None, .. }, Some(name)) => Ok(entries.get(name).map(Value::from_json)),
+            (Map::Json { entries, schema: None, .. }, Some(name)) => Ok(entries.get(name).map(Value::untyped)),
             (Map::Json { entries, schema: Some(schema), is_resource }, Some(name)) => {
                 let found = match schema.facts().elements {
                     Some(values) => entries.get(name).map(|json| (json, values)),
                     None => unescape(name).and_then(|name| {
-                        let json = entries.get(&*name).filter(|json| !json.is_null());
+                        let json = entries.get(&name).filter(|json| !json.is_null());
                         json.zip(schema::property(*schema, *is_resource, &name))
                     }),
                 };
@@ -131,9 +131,9 @@ impl<'v> Map<'v> {
         match self {
             Map::Built(map) => Box::new(map.entries.values().map(|(key, _)| key.clone())),
             Map::Json { entries, schema: Some(schema), .. } if schema.facts().elements.is_none() => {
-                Box::new(entries.keys().map(|name| escape(name).map_or_else(|| name.as_str().into(), Value::from)))
+                Box::new(entries.iter().map(|(name, _)| escape(name).map_or_else(|| name.into(), Value::from)))
             }
-            Map::Json { entries, .. } => Box::new(entries.keys().map(|name| name.as_str().into())),
+            Map::Json { entries, .. } => Box::new(entries.iter().map(|(name, _)| name.into())),
         }
     }
 

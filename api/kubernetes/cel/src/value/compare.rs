@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use serde_json::Value as Json;
+use super::borrowed::Json;
 
 use super::data::{Key, List, Map, Value};
 use crate::error::{Outcome, fail, no_overload};
@@ -80,7 +80,7 @@ fn maps_equal<'v>(one: &Map<'v>, other: &Map<'v>, meter: &Meter) -> Outcome<bool
     if let (Map::Json { entries, schema: Some(schema), is_resource }, Map::Json { entries: theirs, .. }) = (one, other)
         && schema.facts().elements.is_none()
     {
-        for (name, json) in *entries {
+        for (name, json) in entries.iter() {
             let is_hidden = json.is_null() || schema::property(*schema, *is_resource, name).is_none();
             if is_hidden && !theirs.get(name).map_or(Ok(true), |theirs| json_equals(json, theirs, meter))? {
                 return Ok(false);
@@ -96,8 +96,8 @@ fn maps_equal<'v>(one: &Map<'v>, other: &Map<'v>, meter: &Meter) -> Outcome<bool
     Ok(true)
 }
 
-fn json_equals(one: &Json, other: &Json, meter: &Meter) -> Outcome<bool> {
-    equals(&Value::from_json(one), &Value::from_json(other), meter)
+fn json_equals(one: Json<'_>, other: Json<'_>, meter: &Meter) -> Outcome<bool> {
+    equals(&Value::untyped(one), &Value::untyped(other), meter)
 }
 
 /// The elements of a set or of a map list, by what identifies them.

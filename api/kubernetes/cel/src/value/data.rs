@@ -7,9 +7,9 @@ use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 use kelson_common::cidr::IpNet;
-use serde_json::Value as Json;
 
 use super::access::{Access, Answer};
+use super::borrowed::{Elements, Members};
 use super::quantity::Quantity;
 use super::semver::Semver;
 use super::time::Timestamp;
@@ -65,14 +65,14 @@ pub struct List<'v> {
 
 #[derive(Clone)]
 pub enum Items<'v> {
-    Json(&'v [Json]),
+    Json(Elements<'v>),
     /// With the depth of the list.
     Built(Arc<Vec<Value<'v>>>, u8),
 }
 
 #[derive(Clone)]
 pub enum Map<'v> {
-    Json { entries: &'v serde_json::Map<String, Json>, schema: Option<&'v dyn ValueSchema>, is_resource: bool },
+    Json { entries: Members<'v>, schema: Option<&'v dyn ValueSchema>, is_resource: bool },
     Built(Arc<BuiltMap<'v>>),
 }
 

@@ -1,6 +1,7 @@
 //! The values of expressions. JSON is not copied: a value refers to it, and converts a part when it is looked at.
 
 mod access;
+pub(crate) mod borrowed;
 mod collections;
 mod compare;
 mod data;

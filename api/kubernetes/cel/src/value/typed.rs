@@ -2,9 +2,8 @@
 
 use base64::Engine;
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
-use kelson_common::json_value::go_type;
-use serde_json::Value as Json;
 
+use super::borrowed::Json;
 use super::data::{Items, List, Map, Value};
 use super::time;
 use crate::error::{EvaluationError, Outcome, fail};
@@ -12,14 +11,24 @@ use crate::schema::{SchemaKind, ValueSchema};
 
 impl<'v> Value<'v> {
     /// JSON as it is written: integers, doubles, strings, and maps with the names of their members.
-    pub fn from_json(json: &'v Json) -> Value<'v> {
+    pub fn from_json(json: &'v serde_json::Value) -> Value<'v> {
+        Value::untyped(json.into())
+    }
+
+    /// [`Value::from_json`] for a tree.
+    #[doc(hidden)]
+    pub fn from_tree(tree: &'v kelson_tree::Value) -> Value<'v> {
+        Value::untyped(tree.into())
+    }
+
+    pub(super) fn untyped(json: Json<'v>) -> Value<'v> {
         match json {
             Json::Null => Value::Null,
-            Json::Bool(value) => Value::Bool(*value),
+            Json::Bool(value) => Value::Bool(value),
             Json::Number(number) => {
                 number.as_i64().map_or_else(|| Value::Double(number.as_f64().unwrap_or_default()), Value::Int)
             }
-            Json::String(text) => text.as_str().into(),
+            Json::String(text) => text.into(),
             Json::Array(items) => Value::List(List { items: Items::Json(items), schema: None }),
             Json::Object(entries) => Value::Map(Map::Json { entries, schema: None, is_resource: false }),
         }
@@ -30,7 +39,28 @@ impl<'v> Value<'v> {
     ///
     /// # Errors
     /// If the value itself does not fit the schema. Errors in its parts show when an expression looks at them.
-    pub fn from_schema(json: &'v Json, schema: &'v dyn ValueSchema, is_resource: bool) -> Outcome<Value<'v>> {
+    pub fn from_schema(
+        json: &'v serde_json::Value,
+        schema: &'v dyn ValueSchema,
+        is_resource: bool,
+    ) -> Outcome<Value<'v>> {
+        Value::typed(json.into(), schema, is_resource)
+    }
+
+    /// [`Value::from_schema`] for a tree.
+    ///
+    /// # Errors
+    /// As there.
+    #[doc(hidden)]
+    pub fn from_typed_tree(
+        tree: &'v kelson_tree::Value,
+        schema: &'v dyn ValueSchema,
+        is_resource: bool,
+    ) -> Outcome<Value<'v>> {
+        Value::typed(tree.into(), schema, is_resource)
+    }
+
+    fn typed(json: Json<'v>, schema: &'v dyn ValueSchema, is_resource: bool) -> Outcome<Value<'v>> {
         let facts = schema.facts();
         let expected = |what: &str| fail(format!("invalid data, expected {what}"));
         match (facts.kind, json) {
@@ -46,24 +76,24 @@ impl<'v> Value<'v> {
             (SchemaKind::String, Json::String(text)) => formatted(text, facts.format),
             (SchemaKind::Number, Json::Number(number)) => Ok(Value::Double(number.as_f64().unwrap_or_default())),
             (SchemaKind::Integer | SchemaKind::IntOrString, Json::Number(number)) if number.is_i64() => {
-                Ok(Value::from_json(json))
+                Ok(Value::untyped(json))
             }
             (SchemaKind::IntOrString, Json::String(_))
             | (SchemaKind::Boolean, Json::Bool(_))
-            | (SchemaKind::Any, _) => Ok(Value::from_json(json)),
+            | (SchemaKind::Any, _) => Ok(Value::untyped(json)),
             (SchemaKind::IntOrString, _) => expected("XIntOrString value to be either a string or integer"),
             (SchemaKind::Object, _) => expected("a map for the provided schema with type=object"),
             (SchemaKind::Array, _) => expected("an array for the provided schema with type=array"),
-            (SchemaKind::String, _) => expected(&format!("string, got {}", go_type(json))),
-            (SchemaKind::Number, _) => expected(&format!("float, got {}", go_type(json))),
-            (SchemaKind::Integer, _) => expected(&format!("int, got {}", go_type(json))),
-            (SchemaKind::Boolean, _) => expected(&format!("bool, got {}", go_type(json))),
+            (SchemaKind::String, _) => expected(&format!("string, got {}", json.go_type())),
+            (SchemaKind::Number, _) => expected(&format!("float, got {}", json.go_type())),
+            (SchemaKind::Integer, _) => expected(&format!("int, got {}", json.go_type())),
+            (SchemaKind::Boolean, _) => expected(&format!("bool, got {}", json.go_type())),
         }
     }
 
     /// A part of a list or map.
-    pub(super) fn from_part(json: &'v Json, schema: Option<&'v dyn ValueSchema>) -> Outcome<Value<'v>> {
-        schema.map_or_else(|| Ok(Value::from_json(json)), |schema| Value::from_schema(json, schema, false))
+    pub(super) fn from_part(json: Json<'v>, schema: Option<&'v dyn ValueSchema>) -> Outcome<Value<'v>> {
+        schema.map_or_else(|| Ok(Value::untyped(json)), |schema| Value::typed(json, schema, false))
     }
 }
 

@@ -235,7 +235,8 @@ async fn is_access_denied(response: Response<Body>) -> Result<(Response<Body>, b
     Ok((Response::from_parts(head, full(body)), is_denied))
 }
 
-/// Returns a request with the headers of another one.
+/// Returns a request with the headers of another one. It has no extensions: the response is read here, so it must not
+/// be a brief one.
 fn request(like: &Parts, method: Method, uri: &str, body: Bytes) -> Result<Request<Bytes>, BoxError> {
     let mut request = Request::builder().method(method).uri(uri).body(body)?;
     *request.headers_mut() = like.headers.clone();
@@ -345,6 +346,8 @@ mod tests {
     impl Transport for WithoutPatch {
         async fn call(&self, request: Request<Bytes>) -> Result<Response<Body>, BoxError> {
             self.1.lock().push(request.method().clone());
+            let is_brief = request.extensions().get::<kelson_wire::kube::BriefResponse>().is_some();
+            assert!(!is_brief || request.method() != Method::PUT, "the result of an update is kept");
             match *request.method() {
                 Method::PATCH => respond(StatusCode::FORBIDDEN, &json!({"message": self.2})),
                 _ => self.0.call(request).await,
@@ -374,7 +377,8 @@ mod tests {
         let methods = || std::mem::take(&mut *recorded.1.lock());
         set(&limited, "a").await.unwrap();
         assert_eq!(methods(), [Method::PATCH, Method::GET, Method::PUT]);
-        set(&limited, "b").await.unwrap();
+        let patch = json!({"data": {"b": ""}});
+        limited.patch::<serde::de::IgnoredAny>(gvr, "default", "m", "", PatchKind::Merge, &patch).await.unwrap();
         assert_eq!(methods(), [Method::PUT]);
         set(&admin, "c").await.unwrap();
         let stored = set(&limited, "d").await.unwrap();

@@ -98,7 +98,8 @@ impl RecentObjects {
         }
     }
 
-    /// Passes on the body of a watch, and keeps its objects. Events that span several frames are left out.
+    /// Passes on the body of a watch, and keeps its objects. Events that span several frames are left out, and so
+    /// are placeholders of trees.
     pub(super) fn tap(self: Arc<Self>, resource: String, body: Body) -> Body {
         let mut is_line_start = true;
         let tapped = body.map_frame(move |frame| {

@@ -127,9 +127,8 @@ impl ReplicaSets {
     async fn create(&self, key: &Key, set: &ReplicaSet, count: usize) -> Result<(), Error> {
         self.expectations.expect(key, count, []);
         let meta = &set.metadata;
-        let template = set.spec.template.value();
         // Encoded once for all pods.
-        let body = serde_json::value::to_raw_value(&control::pod_of(&template, &self.gvr, meta))?;
+        let body = control::encoded_pod_of(&set.spec.template, &self.gvr, meta)?;
         let skipped = AtomicUsize::new(0);
         let (created, outcome) = slow_start(count, 1, async |_| {
             // A large number of pods takes seconds, and may not be wanted any more.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
 use kelson_objects::json_view;
+use kelson_tree::Value;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use kelson_wire::kube::{Affinity, DecodedTexts, Interner, Keyed, ObjectMeta, PodText, Toleration};
 use serde::de::IgnoredAny;
@@ -22,12 +23,18 @@ static NAMES: LazyLock<Interner<String>> = LazyLock::new(Interner::new);
 static SIBLINGS: DecodedTexts<SharedFields> = DecodedTexts::new();
 
 impl Keyed for Pod {
+    const READS_TREES: bool = true;
+
     fn meta(&self) -> &ObjectMeta {
         &self.metadata
     }
 
     fn decode(text: &str) -> serde_json::Result<Pod> {
-        from_siblings(text).map_or_else(|| serde_json::from_str(text), Ok)
+        from_text_parts(text).map_or_else(|| serde_json::from_str(text), Ok)
+    }
+
+    fn decode_tree(tree: &Value) -> serde_json::Result<Pod> {
+        from_tree_parts(tree).map_or_else(|| Pod::deserialize(tree), Ok)
     }
 }
 
@@ -39,16 +46,24 @@ impl<'de> Deserialize<'de> for Pod {
     }
 }
 
-/// Decodes only what the pod does not share with its siblings. `None` if it has to be decoded as a whole.
-fn from_siblings(text: &str) -> Option<Pod> {
+fn from_text_parts(text: &str) -> Option<Pod> {
     let mut status = "{}";
     let pod = PodText::parse(text, |cursor| cursor.value().map(|text| status = text))?;
+    from_siblings(&pod, &serde_json::from_str(status).ok()?)
+}
+
+fn from_tree_parts(tree: &Value) -> Option<Pod> {
+    let status = tree.get("status").map(Status::deserialize).transpose().ok()?;
+    from_siblings(&PodText::of_tree(tree)?, &status.unwrap_or_default())
+}
+
+/// Decodes only what the pod does not share with its siblings. `None` if it has to be decoded as a whole.
+fn from_siblings(pod: &PodText<'_>, status: &Status<'_>) -> Option<Pod> {
     let shared = SIBLINGS.get(&pod.shared, |text| {
         let RawPod { mut metadata, spec, .. } = serde_json::from_str(text).ok()?;
         Some(SharedFields::take(&mut metadata, spec))
     })?;
-    let status: Status<'_> = serde_json::from_str(status).ok()?;
-    Some(shared.pod(pod.metadata(shared.namespace.clone()), pod.node_name.into(), &status))
+    Some(shared.pod(pod.metadata(shared.namespace.clone()), pod.node_name.into(), status))
 }
 
 #[json_view]
@@ -342,7 +357,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pod_is_the_same_if_it_is_decoded_from_its_siblings() {
+    fn a_pod_is_the_same_if_it_is_decoded_from_its_siblings_or_from_a_tree() {
         let base = json!({
             "metadata": {
                 "name": "work-1", "namespace": "n", "uid": "u", "resourceVersion": "7", "finalizers": ["f"],
@@ -355,7 +370,9 @@ mod tests {
             },
             "status": {"phase": "Failed", "conditions": [{"type": "Ready", "status": "True", "reason": "\"r\""}]},
         });
-        assert!(from_siblings(&base.to_string()).is_some());
+        let tree_of = |text: &str| kelson_tree::parse(text.as_bytes()).unwrap();
+        assert!(from_text_parts(&base.to_string()).is_some());
+        assert!(from_tree_parts(&tree_of(&base.to_string())).is_some());
         for extreme in Extreme::ALL {
             let extremes = sample(schema::kind("", "v1", "Pod").unwrap(), extreme);
             for part in ["metadata", "spec", "status"] {
@@ -365,6 +382,10 @@ mod tests {
                     let text = pod.to_string();
                     let whole: Pod = serde_json::from_str(&text).unwrap();
                     assert_eq!(format!("{:?}", Pod::decode(&text).unwrap()), format!("{whole:?}"), "{field}");
+                    let tree = tree_of(&text);
+                    for pod in [Pod::decode_tree(&tree), Pod::deserialize(&tree)] {
+                        assert_eq!(format!("{:?}", pod.unwrap()), format!("{whole:?}"), "{field}");
+                    }
                 }
             }
         }

@@ -5,6 +5,7 @@ use std::sync::{Arc, LazyLock, OnceLock};
 
 use kelson_objects::core::PodTemplateSpec;
 use kelson_objects::json_view;
+use kelson_tree::Value as Tree;
 use kelson_wire::kube::Interner;
 use kelson_wire::kube::meta::{StringMap, null_default};
 use ring::digest::{SHA256, digest};
@@ -26,7 +27,12 @@ struct TemplateText {
     text: Box<RawValue>,
     canonical: OnceLock<Canonical>,
     labels: OnceLock<StringMap>,
+    /// The first result of [`Template::hash`], with its arguments.
+    name_hash: OnceLock<(HashArguments, Box<str>)>,
 }
+
+/// The number of collisions, and the minor version.
+type HashArguments = (Option<i64>, u32);
 
 impl PartialEq for TemplateText {
     fn eq(&self, other: &TemplateText) -> bool {
@@ -75,7 +81,12 @@ impl From<&Value> for Template {
 
 impl Template {
     fn new(text: Box<RawValue>) -> Template {
-        Template(TEMPLATES.share(TemplateText { text, canonical: OnceLock::new(), labels: OnceLock::new() }))
+        Template(TEMPLATES.share(TemplateText {
+            text,
+            canonical: OnceLock::new(),
+            labels: OnceLock::new(),
+            name_hash: OnceLock::new(),
+        }))
     }
 
     /// Returns the labels of the pods.
@@ -94,10 +105,26 @@ impl Template {
         self.value().into()
     }
 
+    /// Returns the parsed metadata, and the spec as text. The spec is most of a template, and is passed on unchanged.
+    pub(crate) fn parts(&self) -> (Value, Option<&RawValue>) {
+        #[derive(Default, Deserialize)]
+        struct Parts<'a> {
+            #[serde(default)]
+            metadata: Value,
+            #[serde(borrow)]
+            spec: Option<&'a RawValue>,
+        }
+        let Parts { metadata, spec } = serde_json::from_str(self.0.text.get()).unwrap_or_default();
+        (metadata, spec)
+    }
+
     /// Whether two templates differ only by fields that one of them does not have. This is the case if one was stored
     /// before a release that added a default.
     pub(crate) fn may_equal(&self, other: &Template) -> bool {
-        differs_by_absence(&self.value(), &other.value())
+        // Equal parts become one node, which is neither built nor compared again.
+        let own = kelson_tree::parse(self.0.text.get().as_bytes()).unwrap_or_default();
+        let other = kelson_tree::parse_beside(other.0.text.get().as_bytes(), &own).unwrap_or_default();
+        differs_by_absence(&own, &other)
     }
 
     /// Returns the patch that restores this template, as ControllerRevisions contain it. Clients compare its bytes
@@ -114,7 +141,9 @@ impl Template {
 
     /// Returns the hash for a Deployment or DaemonSet. `collisions` is the number of names that were already used.
     pub(crate) fn hash(&self, collisions: Option<i64>, minor: u32) -> String {
-        template_hash::of_structures(self.value(), collisions, minor)
+        let compute = || template_hash::of_structures(self.value(), collisions, minor);
+        let (arguments, hash) = self.0.name_hash.get_or_init(|| ((collisions, minor), compute().into()));
+        if *arguments == (collisions, minor) { hash.to_string() } else { compute() }
     }
 
     /// Returns the hash for a StatefulSet. No count of collisions is the same as 0.
@@ -157,13 +186,14 @@ impl Canonical {
     }
 }
 
-fn differs_by_absence(one: &Value, other: &Value) -> bool {
+fn differs_by_absence(one: &Tree, other: &Tree) -> bool {
     match (one, other) {
-        (Value::Object(one), Value::Object(other)) => one
+        _ if one.is_same(other) => true,
+        (Tree::Object(one), Tree::Object(other)) => one
             .iter()
             .filter_map(|(key, value)| Some((value, other.get(key)?)))
             .all(|(one, other)| differs_by_absence(one, other)),
-        (Value::Array(one), Value::Array(other)) => {
+        (Tree::Array(one), Tree::Array(other)) => {
             one.len() == other.len() && one.iter().zip(other).all(|(one, other)| differs_by_absence(one, other))
         }
         (one, other) => one == other,

@@ -10,6 +10,7 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
 
+use kelson_tree::Value;
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
@@ -18,12 +19,21 @@ use super::meta::ObjectMeta;
 
 /// A view that carries object metadata.
 pub trait Keyed: DeserializeOwned + Send + Sync + 'static {
+    /// Whether watches ask for [trees](super::TreeChannel). That pays only with an own [`Keyed::decode_tree`].
+    const READS_TREES: bool = false;
+
     /// The object's metadata.
     fn meta(&self) -> &ObjectMeta;
 
     /// Decodes an object of a list or watch. A view may have a faster way to the result of its `Deserialize`.
     fn decode(text: &str) -> serde_json::Result<Self> {
         serde_json::from_str(text)
+    }
+
+    /// Decodes a tree to what [`Keyed::decode`] makes of its text. A cached view must not keep the tree, which can be
+    /// much larger than the view.
+    fn decode_tree(tree: &Value) -> serde_json::Result<Self> {
+        Self::decode(&tree.to_string())
     }
 }
 
@@ -41,15 +51,25 @@ impl<T: Keyed> AnyView for T {
 /// An object of any view.
 pub(super) type AnyObject = Arc<dyn AnyView>;
 
-/// Decodes an object of one view.
-pub(super) type Decode = fn(&str) -> serde_json::Result<AnyObject>;
-
-/// The [`Decode`] of `T`.
-pub(super) fn decode<T: Keyed>(text: &str) -> serde_json::Result<AnyObject> {
-    Ok(Arc::new(T::decode(text)?))
+/// Decodes the objects of one view.
+#[derive(Clone, Copy)]
+pub(super) struct Decode {
+    pub text: fn(&str) -> serde_json::Result<AnyObject>,
+    pub tree: fn(&Value) -> serde_json::Result<AnyObject>,
+    pub reads_trees: bool,
 }
 
-/// Restores the type of an object that [`decode`] returned for `T`.
+impl Decode {
+    pub fn of<T: Keyed>() -> Decode {
+        Decode {
+            text: |text| Ok(Arc::new(T::decode(text)?)),
+            tree: |tree| Ok(Arc::new(T::decode_tree(tree)?)),
+            reads_trees: T::READS_TREES,
+        }
+    }
+}
+
+/// Restores the type of an object that the [`Decode`] of `T` returned.
 pub(super) fn downcast<T: Keyed>(object: AnyObject) -> Arc<T> {
     let object: Arc<dyn Any + Send + Sync> = object;
     object.downcast().expect("a cache has objects of one type")

@@ -11,7 +11,8 @@ use kelson_objects::json_view;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::failure_cause::FailureCause;
-use super::transport::{Body, BoxError, Transport};
+use super::transport::{Body, BoxError, BriefResponse, Transport};
+use super::tree_channel::TreeChannel;
 use crate::clock::activity::Busy;
 use crate::url::{self, Escaped, InvalidUrl, push_segment};
 
@@ -280,6 +281,21 @@ impl ApiError {
 /// A request in flight. Boxed, so that it is not compiled again for each caller and each type of response.
 type Fetch<'a> = BoxFuture<'a, Result<Bytes, ApiError>>;
 
+/// What a caller needs of the response to a write.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Whole,
+    /// At most the fields of a [`BriefResponse`].
+    Brief,
+}
+
+impl Detail {
+    /// A type without content, such as `IgnoredAny`, needs no field.
+    fn of<T>() -> Detail {
+        if size_of::<T>() == 0 { Detail::Brief } else { Detail::Whole }
+    }
+}
+
 /// A client: one transport, shared by its clones.
 #[derive(Clone)]
 pub struct Client {
@@ -321,19 +337,19 @@ impl Client {
 
     /// Reads one object.
     pub async fn get<T: DeserializeOwned>(&self, gvr: &Gvr, namespace: &str, name: &str) -> Result<T, ApiError> {
-        decode(&self.fetch(Method::GET, gvr.path(namespace, name, ""), "", Bytes::new()).await?)
+        decode(&self.read(gvr.path(namespace, name, ""), JSON).await?)
     }
 
     /// Reads a path that belongs to no resource, such as one of a metrics API. Values of the query are escaped.
     pub async fn get_path<T: DeserializeOwned>(&self, path: &str, query: &[(&str, &str)]) -> Result<T, ApiError> {
         let path = with_query(path.to_string(), &ListParams::default(), query);
-        decode(&self.fetch(Method::GET, path, "", Bytes::new()).await?)
+        decode(&self.read(path, JSON).await?)
     }
 
     /// Gets the aggregated discovery of `/apis`, which has the resources of all API servers of the cluster.
     pub async fn aggregated_discovery<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
         let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
-        decode(&self.fetch_as(Method::GET, "/apis".into(), accept, "", Bytes::new()).await?)
+        decode(&self.read("/apis".into(), accept).await?)
     }
 
     /// Lists a collection; an empty namespace means all of them.
@@ -344,7 +360,7 @@ impl Client {
         params: &ListParams,
     ) -> Result<List<T>, ApiError> {
         let path = with_query(gvr.path(namespace, "", ""), params, &[]);
-        decode(&self.fetch(Method::GET, path, "", Bytes::new()).await?)
+        decode(&self.read(path, JSON).await?)
     }
 
     /// Lists a collection as a `Table`, and returns the bytes.
@@ -356,7 +372,7 @@ impl Client {
     pub async fn table_page(&self, gvr: &Gvr, namespace: &str, params: &ListParams) -> Result<Bytes, ApiError> {
         let accept = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
         let path = with_query(gvr.path(namespace, "", ""), params, &[]);
-        self.fetch_as(Method::GET, path, accept, "", Bytes::new()).await
+        self.read(path, accept).await
     }
 
     /// Creates an object; `apiVersion` and `kind` must be in the body.
@@ -367,13 +383,24 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        decode(&self.fetch(Method::POST, gvr.path(namespace, "", ""), JSON, body).await?)
+        decode(&self.write(Method::POST, gvr.path(namespace, "", ""), JSON, body, Detail::of::<T>()).await?)
+    }
+
+    /// Like [`Client::create`], for a `T` that needs only the fields of a [`BriefResponse`].
+    pub async fn create_brief<T: DeserializeOwned>(
+        &self,
+        gvr: &Gvr,
+        namespace: &str,
+        object: &impl Serialize,
+    ) -> Result<T, ApiError> {
+        let body = serde_json::to_vec(object)?.into();
+        decode(&self.write(Method::POST, gvr.path(namespace, "", ""), JSON, body, Detail::Brief).await?)
     }
 
     /// Like [`Client::create`], but returns only the name, for objects with `generateName`.
     pub async fn create_named(&self, gvr: &Gvr, namespace: &str, object: &impl Serialize) -> Result<String, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        Ok(name_of(&self.fetch(Method::POST, gvr.path(namespace, "", ""), JSON, body).await?)?)
+        Ok(name_of(&self.write(Method::POST, gvr.path(namespace, "", ""), JSON, body, Detail::Brief).await?)?)
     }
 
     /// Posts to a subresource (`binding`, `eviction`).
@@ -386,7 +413,7 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        decode(&self.fetch(Method::POST, gvr.path(namespace, name, subresource), JSON, body).await?)
+        decode(&self.write(Method::POST, gvr.path(namespace, name, subresource), JSON, body, Detail::of::<T>()).await?)
     }
 
     /// Replaces an object, or its subresource if that is not empty (`status`).
@@ -399,7 +426,19 @@ impl Client {
         object: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(object)?.into();
-        decode(&self.fetch(Method::PUT, gvr.path(namespace, name, subresource), JSON, body).await?)
+        decode(&self.write(Method::PUT, gvr.path(namespace, name, subresource), JSON, body, Detail::of::<T>()).await?)
+    }
+
+    /// Replaces an object, for a `T` that needs only the fields of a [`BriefResponse`].
+    pub async fn update_brief<T: DeserializeOwned>(
+        &self,
+        gvr: &Gvr,
+        namespace: &str,
+        name: &str,
+        object: &impl Serialize,
+    ) -> Result<T, ApiError> {
+        let body = serde_json::to_vec(object)?.into();
+        decode(&self.write(Method::PUT, gvr.path(namespace, name, ""), JSON, body, Detail::Brief).await?)
     }
 
     /// Patches an object, or its subresource if that is not empty.
@@ -413,7 +452,8 @@ impl Client {
         patch: &impl Serialize,
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(patch)?.into();
-        decode(&self.fetch(Method::PATCH, gvr.path(namespace, name, subresource), kind.media_type(), body).await?)
+        let path = gvr.path(namespace, name, subresource);
+        decode(&self.write(Method::PATCH, path, kind.media_type(), body, Detail::of::<T>()).await?)
     }
 
     /// Patches the object or subresource at a [`Gvr::path`] under the name of a field manager.
@@ -425,7 +465,8 @@ impl Client {
         patch: &impl Serialize,
     ) -> Result<(), ApiError> {
         let path = with_query(path.into(), &ListParams::default(), &[("fieldManager", manager)]);
-        self.fetch(Method::PATCH, path, kind.media_type(), serde_json::to_vec(patch)?.into()).await.map(drop)
+        let body = serde_json::to_vec(patch)?.into();
+        self.write(Method::PATCH, path, kind.media_type(), body, Detail::Brief).await.map(drop)
     }
 
     /// Server-side apply to the object or subresource at a [`Gvr::path`]. The response is not read.
@@ -433,7 +474,7 @@ impl Client {
         let query = [("fieldManager", options.manager), ("force", "true")];
         let path = with_query(path.into(), &ListParams::default(), &query[..=usize::from(options.force)]);
         let body = serde_json::to_vec(object)?.into();
-        self.fetch(Method::PATCH, path, "application/apply-patch+yaml", body).await.map(drop)
+        self.write(Method::PATCH, path, "application/apply-patch+yaml", body, Detail::Brief).await.map(drop)
     }
 
     /// Patches the status of an object. The response is not read.
@@ -446,7 +487,8 @@ impl Client {
         patch: &impl Serialize,
     ) -> Result<(), ApiError> {
         let body = serde_json::to_vec(patch)?.into();
-        self.fetch(Method::PATCH, gvr.path(namespace, name, "status"), kind.media_type(), body).await.map(drop)
+        let path = gvr.path(namespace, name, "status");
+        self.write(Method::PATCH, path, kind.media_type(), body, Detail::Brief).await.map(drop)
     }
 
     /// Checks whether the API server would accept [`Client::create_sub`], without changing anything.
@@ -460,7 +502,7 @@ impl Client {
     ) -> Result<(), ApiError> {
         let body = serde_json::to_vec(object)?.into();
         let path = format!("{}?dryRun=All", gvr.path(namespace, name, subresource));
-        self.fetch(Method::POST, path, JSON, body).await.map(drop)
+        self.write(Method::POST, path, JSON, body, Detail::Brief).await.map(drop)
     }
 
     /// Returns what an object would be after a patch, without changing it.
@@ -474,7 +516,7 @@ impl Client {
     ) -> Result<T, ApiError> {
         let body = serde_json::to_vec(patch)?.into();
         let path = format!("{}?dryRun=All", gvr.path(namespace, name, ""));
-        decode(&self.fetch(Method::PATCH, path, kind.media_type(), body).await?)
+        decode(&self.write(Method::PATCH, path, kind.media_type(), body, Detail::of::<T>()).await?)
     }
 
     /// Deletes an object with `DeleteOptions` (`serde_json::json!({})` for none).
@@ -486,7 +528,7 @@ impl Client {
         options: &serde_json::Value,
     ) -> Result<(), ApiError> {
         let body = serde_json::to_vec(options)?.into();
-        self.fetch(Method::DELETE, gvr.path(namespace, name, ""), JSON, body).await.map(drop)
+        self.write(Method::DELETE, gvr.path(namespace, name, ""), JSON, body, Detail::Brief).await.map(drop)
     }
 
     /// Opens a watch; the body carries one JSON event a line.
@@ -497,7 +539,19 @@ impl Client {
         params: &ListParams,
         extra: &[(&str, &str)],
     ) -> Result<Body, ApiError> {
-        self.open_watch(with_query(gvr.path(namespace, "", ""), params, extra), JSON).await
+        self.watch_with(gvr, namespace, params, extra, None).await
+    }
+
+    /// Like [`Client::watch`]. With a channel, the objects of events can be placeholders.
+    pub(super) fn watch_with(
+        &self,
+        gvr: &Gvr,
+        namespace: &str,
+        params: &ListParams,
+        extra: &[(&str, &str)],
+        trees: Option<TreeChannel>,
+    ) -> BoxFuture<'_, Result<Body, ApiError>> {
+        self.open_watch(with_query(gvr.path(namespace, "", ""), params, extra), JSON, trees)
     }
 
     /// Opens a watch of all namespaces whose events are in protobuf, if the resource has that encoding.
@@ -508,38 +562,54 @@ impl Client {
         extra: &[(&str, &str)],
     ) -> Result<Body, ApiError> {
         let accept = "application/vnd.kubernetes.protobuf,application/json";
-        self.open_watch(with_query(gvr.path("", "", ""), params, extra), accept).await
+        self.open_watch(with_query(gvr.path("", "", ""), params, extra), accept, None).await
     }
 
     #[inline(never)]
-    fn open_watch(&self, path: String, accept: &'static str) -> BoxFuture<'_, Result<Body, ApiError>> {
+    fn open_watch(
+        &self,
+        path: String,
+        accept: &'static str,
+        trees: Option<TreeChannel>,
+    ) -> BoxFuture<'_, Result<Body, ApiError>> {
         Box::pin(async move {
             let _busy = self.busy(&Method::GET, &path);
             let mut request = self.request(Method::GET, path, accept, "", Bytes::new())?;
             if self.omits_managed_fields {
                 request.headers_mut().insert(OMIT_MANAGED_FIELDS, http::HeaderValue::from_static("true"));
             }
+            if let Some(trees) = trees {
+                request.extensions_mut().insert(trees);
+            }
             self.send(request).await
         })
     }
 
-    /// Sends a request, and returns the JSON of a successful response.
-    fn fetch(&self, method: Method, path: String, media_type: &'static str, body: Bytes) -> Fetch<'_> {
-        self.fetch_as(method, path, JSON, media_type, body)
+    fn read(&self, path: String, accept: &'static str) -> Fetch<'_> {
+        self.fetch(Method::GET, path, accept, "", Bytes::new(), Detail::Whole)
     }
 
+    fn write(&self, method: Method, path: String, media_type: &'static str, body: Bytes, detail: Detail) -> Fetch<'_> {
+        self.fetch(method, path, JSON, media_type, body, detail)
+    }
+
+    /// Sends a request, and returns the body of a successful response.
     #[inline(never)]
-    fn fetch_as(
+    fn fetch(
         &self,
         method: Method,
         path: String,
         accept: &'static str,
         media_type: &'static str,
         body: Bytes,
+        detail: Detail,
     ) -> Fetch<'_> {
         Box::pin(async move {
             let _busy = self.busy(&method, &path);
-            let request = self.request(method, path, accept, media_type, body)?;
+            let mut request = self.request(method, path, accept, media_type, body)?;
+            if detail == Detail::Brief {
+                request.extensions_mut().insert(BriefResponse);
+            }
             collect(self.send(request).await?).await
         })
     }
@@ -674,30 +744,4 @@ fn with_query(mut path: String, params: &ListParams, extra: &[(&str, &str)]) -> 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_name_of_a_created_object_is_read_from_any_form_of_json() {
-        let compact = r#"{"name":"x","metadata":{"labels":{"name":"y"},"name":"a-1"}}"#;
-        for text in [compact.to_string(), compact.replace(':', ": "), compact.replace('-', "\\u002d")] {
-            assert_eq!(name_of(text.as_bytes()).unwrap(), "a-1", "{text}");
-        }
-        assert!(name_of(b"<html>").is_err());
-    }
-
-    #[test]
-    fn a_name_cannot_address_another_object_or_a_subresource() {
-        assert_eq!(Gvr::PODS.path("a b", "c?d#", "status"), "/api/v1/namespaces/a%20b/pods/c%3Fd%23/status");
-        for (namespace, name, subresource) in [("a", "b/log", ""), ("a/secrets", "b", ""), ("a", "", "status")] {
-            let refusal = url::parse(Gvr::PODS.path(namespace, name, subresource)).unwrap_err();
-            assert_eq!(ApiError::from(refusal).code(), 400);
-        }
-    }
-
-    #[test]
-    fn invalid_utf8_does_not_fail_a_response() {
-        let meta: crate::kube::ObjectMeta = decode(b"{\"name\":\"a\",\"other\":\"\xff\"}").unwrap();
-        assert_eq!(&*meta.name, "a");
-    }
-}
+mod tests;

@@ -15,7 +15,7 @@ use serde::de::IgnoredAny;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::cache::{self, AnyCache, AnyDelta, AnyObject, Decode, Delta, Keyed, SyncedFuture, downcast, downcast_all};
+use super::cache::{AnyCache, AnyDelta, AnyObject, Decode, Delta, Keyed, SyncedFuture, downcast, downcast_all};
 use super::client::{ApiError, Client, Gvr, ListParams};
 use super::meta::ObjectMeta;
 use super::reflector::Reflector;
@@ -61,7 +61,7 @@ impl<T: Keyed> Informer<T> {
             let delta = delta.downcast::<T>();
             informer.call_handlers(&delta, delta.latest().meta());
         };
-        Arc::new(Informer { any: AnyInformer::new(gvr, params, cache::decode::<T>, dispatch), view: PhantomData })
+        Arc::new(Informer { any: AnyInformer::new(gvr, params, Decode::of::<T>(), dispatch), view: PhantomData })
     }
 
     /// Adds a handler that is called for each change. The replacement of an object (same name, new uid) is passed as a

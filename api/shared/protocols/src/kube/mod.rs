@@ -29,6 +29,7 @@ mod reflector;
 mod rest_config;
 pub mod timestamp;
 mod transport;
+mod tree_channel;
 mod undecodable;
 pub mod work_queue;
 
@@ -46,5 +47,6 @@ pub use pod_text::{DecodedTexts, PodText};
 pub use recorder::{ObjectReference, Recorder, flush_events};
 pub use reflector::Reflector;
 pub use rest_config::RestConfig;
-pub use transport::{AuthorizeAsUpdate, Body, BoxError, Transport, full};
+pub use transport::{AuthorizeAsUpdate, Body, BoxError, BriefResponse, Transport, full};
+pub use tree_channel::TreeChannel;
 pub use undecodable::write_undecodable_objects;

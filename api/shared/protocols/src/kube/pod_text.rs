@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use kelson_common::json::Cursor;
 use kelson_common::json::Retention::{self, Keep, Omit};
+use kelson_tree::Value;
 use parking_lot::Mutex;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
@@ -14,6 +15,8 @@ use super::meta::ObjectMeta;
 
 /// Bytes of text at which a generation of [`DecodedTexts`] is complete. There are two of them.
 const GENERATION_BYTES: usize = 256 << 10;
+/// Bytes that are reserved for the shared text of a tree. It is enough for a few containers with probes.
+const USUAL_SHARED_BYTES: usize = 4 << 10;
 
 /// The parts of a pod.
 #[derive(Debug, Default)]
@@ -47,6 +50,20 @@ impl<'a> PodText<'a> {
             _ => cursor.skip(Keep),
         })?;
         cursor.is_at_end().then(|| PodText { shared: cursor.into_kept(), ..pod })
+    }
+
+    /// Like [`PodText::parse`] of the tree's text, but the caller reads the status by itself. Omitted parts are not
+    /// looked at.
+    pub fn of_tree(tree: &'a Value) -> Option<PodText<'a>> {
+        let mut pod = PodText::default();
+        let mut shared = Vec::with_capacity(USUAL_SHARED_BYTES);
+        write_members(tree, &mut shared, |key, value, to| match key {
+            "metadata" => write_members(value, to, |key, value, to| pod.take_metadata(key, value, to)),
+            "spec" => write_members(value, to, |key, value, to| pod.take_spec(key, value, to)),
+            "status" => Some(Omit),
+            _ => write_whole(value, to),
+        })?;
+        Some(PodText { shared: String::from_utf8(shared).ok()?, ..pod })
     }
 
     /// Returns the metadata that is not in [`PodText::shared`], with this namespace.
@@ -97,20 +114,125 @@ impl<'a> PodText<'a> {
             _ => cursor.skip(Keep),
         }
     }
+
+    fn take_metadata(&mut self, key: &str, value: &'a Value, to: &mut Vec<u8>) -> Option<Retention> {
+        match key {
+            "name" => self.name = value.as_str()?,
+            "uid" => self.uid = value.as_str()?,
+            "resourceVersion" => self.resource_version = value.as_str()?,
+            "generation" => self.generation = Some(value.as_i64()?),
+            "creationTimestamp" => self.creation_timestamp = Some(value.as_str()?),
+            "deletionTimestamp" => self.deletion_timestamp = Some(value.as_str()?),
+            "deletionGracePeriodSeconds" => self.deletion_grace_period_seconds = Some(value.as_i64()?),
+            "managedFields" => {}
+            "namespace" => {
+                self.namespace = value.as_str()?;
+                return write_whole(value, to);
+            }
+            _ => return write_whole(value, to),
+        }
+        Some(Omit)
+    }
+
+    fn take_spec(&mut self, key: &str, value: &'a Value, to: &mut Vec<u8>) -> Option<Retention> {
+        match key {
+            "nodeName" => {
+                self.node_name = value.as_str()?;
+                Some(Omit)
+            }
+            "containers" | "initContainers" => write_elements(value, to, write_container),
+            "volumes" => write_elements(value, to, write_volume),
+            _ => write_whole(value, to),
+        }
+    }
+}
+
+/// Whether the shared text has this member of a container.
+fn is_shared_by_containers(key: &str) -> bool {
+    !matches!(key, "volumeMounts" | "env")
+}
+
+/// Whether this member of a volume is a source that the shared text has.
+fn is_shared_source(key: &str) -> bool {
+    !matches!(key, "name" | "projected")
 }
 
 fn read_container(cursor: &mut Cursor<'_>) -> Option<Retention> {
-    cursor.members(|key, cursor| cursor.skip(if matches!(key, "volumeMounts" | "env") { Omit } else { Keep }))?;
+    cursor.members(|key, cursor| cursor.skip(if is_shared_by_containers(key) { Keep } else { Omit }))?;
     Some(Keep)
 }
 
 fn read_volume(cursor: &mut Cursor<'_>) -> Option<Retention> {
     let mut has_other_source = false;
     cursor.members(|key, cursor| {
-        has_other_source |= !matches!(key, "name" | "projected");
+        has_other_source |= is_shared_source(key);
         cursor.skip(Keep)
     })?;
     Some(if has_other_source { Keep } else { Omit })
+}
+
+fn write_container(container: &Value, to: &mut Vec<u8>) -> Option<Retention> {
+    write_members(container, to, |key, value, to| match is_shared_by_containers(key) {
+        true => write_whole(value, to),
+        false => Some(Omit),
+    })
+}
+
+fn write_volume(volume: &Value, to: &mut Vec<u8>) -> Option<Retention> {
+    if volume.as_object()?.keys().any(|key| is_shared_source(key)) { write_whole(volume, to) } else { Some(Omit) }
+}
+
+fn write_whole(value: &Value, to: &mut Vec<u8>) -> Option<Retention> {
+    value.write(to);
+    Some(Keep)
+}
+
+/// Writes an object whose keys are names of fields. `write` appends a value, or omits its member.
+fn write_members<'a>(
+    object: &'a Value,
+    to: &mut Vec<u8>,
+    mut write: impl FnMut(&str, &'a Value, &mut Vec<u8>) -> Option<Retention>,
+) -> Option<Retention> {
+    write_items(*b"{}", object.as_object()?, to, |(key, value), to| {
+        // Other keys could need escapes.
+        if !key.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return None;
+        }
+        to.push(b'"');
+        to.extend_from_slice(key.as_bytes());
+        to.extend_from_slice(b"\":");
+        write(key, value, to)
+    })
+}
+
+fn write_elements(
+    array: &Value,
+    to: &mut Vec<u8>,
+    write: fn(&Value, &mut Vec<u8>) -> Option<Retention>,
+) -> Option<Retention> {
+    write_items(*b"[]", array.as_array()?, to, write)
+}
+
+/// Writes items between brackets, and takes back what was written for omitted ones.
+fn write_items<T>(
+    [open, close]: [u8; 2],
+    items: impl IntoIterator<Item = T>,
+    to: &mut Vec<u8>,
+    mut write: impl FnMut(T, &mut Vec<u8>) -> Option<Retention>,
+) -> Option<Retention> {
+    to.push(open);
+    let first = to.len();
+    for item in items {
+        let start = to.len();
+        if start > first {
+            to.push(b',');
+        }
+        if matches!(write(item, to)?, Omit) {
+            to.truncate(start);
+        }
+    }
+    to.push(close);
+    Some(Keep)
 }
 
 /// What the most recently used texts were decoded to.
@@ -182,8 +304,32 @@ mod tests {
         assert_eq!(parts.shared.parse::<Value>().unwrap(), shared);
         assert_eq!((parts.namespace, parts.node_name, status), ("n", "node", r#"{"phase":"Running"}"#));
         assert_eq!(parts.metadata("".into()), serde_json::from_value::<ObjectMeta>(own).unwrap());
+        let tree = kelson_tree::parse(text.as_bytes()).unwrap();
+        assert_eq!(format!("{:?}", PodText::of_tree(&tree).unwrap()), format!("{parts:?}"));
         for unusual in [format!("{pod:#}"), format!("{text}x"), text.replace("web-1", "web\\u002d1")] {
             assert!(PodText::parse(&unusual, |cursor| cursor.value().map(drop)).is_none(), "{unusual}");
+        }
+    }
+
+    #[test]
+    fn a_tree_has_the_same_parts_as_its_text() {
+        for text in [
+            "{}",
+            "[]",
+            r#"{"status":{}}"#,
+            r#"{"metadata":{"name":"a","uid":"u"},"spec":{"nodeName":"n"}}"#,
+            r#"{"metadata":{"annotations":{"a\"b":"\n<é>"},"creationTimestamp":"c"}}"#,
+            r#"{"metadata":{"creationTimestamp":null}}"#,
+            r#"{"metadata":{"generation":1.5}}"#,
+            r#"{"spec":{"a\"b":1}}"#,
+            r#"{"spec":{"containers":null}}"#,
+            r#"{"spec":{"containers":[{"env":[]},{"env":[],"name":"c","volumeMounts":[]}],"initContainers":[]}}"#,
+            r#"{"spec":{"volumes":[{"projected":{}},{"nfs":{}},{"name":"a"},{"name":"b"},{"csi":{}},{}]}}"#,
+            r#"{"spec":{"volumes":[{"projected":{}},{}]}}"#,
+        ] {
+            let tree = kelson_tree::parse(text.as_bytes()).unwrap();
+            let of_text = PodText::parse(text, |cursor| cursor.value().map(drop));
+            assert_eq!(format!("{:?}", PodText::of_tree(&tree)), format!("{of_text:?}"), "{text}");
         }
     }
 

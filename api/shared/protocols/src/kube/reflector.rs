@@ -9,9 +9,10 @@ use http_body_util::BodyExt;
 use kelson_objects::meta::Status;
 use serde_json::value::RawValue;
 
-use super::cache::{self, AnyCache, AnyDelta, Cache, Decode, Delta, Keyed, Listed};
+use super::cache::{AnyCache, AnyDelta, Cache, Decode, Delta, Keyed, Listed};
 use super::client::{ApiError, Client, Gvr, ListParams};
 use super::transport::Body;
+use super::tree_channel::TreeChannel;
 use super::undecodable::{Decoder, Stub};
 use crate::clock::activity::{self, Busy};
 
@@ -97,7 +98,7 @@ impl Reflector {
             }
             changed(typed);
         };
-        self.run_any(&cache.objects, cache::decode::<T>, &mut typed).await;
+        self.run_any(&cache.objects, Decode::of::<T>(), &mut typed).await;
     }
 
     /// Like [`Reflector::run`], for any view. Boxed, so that only this crate compiles it.
@@ -200,7 +201,8 @@ impl Reflector {
             extra.extend([("sendInitialEvents", "true"), ("resourceVersionMatch", "NotOlderThan")]);
         }
         let params = ListParams { resource_version: resource_version.clone(), ..self.params.clone() };
-        let mut body = self.client.watch(&self.gvr, &self.namespace, &params, &extra).await?;
+        let trees = decoder.reads_trees().then(TreeChannel::default);
+        let mut body = self.client.watch_with(&self.gvr, &self.namespace, &params, &extra, trees.clone()).await?;
         let mut lines = Lines::default();
         while let Some(chunk) = next_chunk(&mut body).await? {
             let mut deltas = Vec::new();
@@ -209,7 +211,19 @@ impl Reflector {
                 let event = Event::parse(&line)?;
                 match event.kind {
                     "ADDED" | "MODIFIED" | "DELETED" => {
-                        let object = decoder.decode(event.object);
+                        let channel = trees.as_ref().filter(|_| event.object == TreeChannel::PLACEHOLDER);
+                        let object = match channel.map(TreeChannel::take) {
+                            None => decoder.decode(event.object),
+                            Some(Some(tree)) => decoder.decode_tree(&tree),
+                            Some(None) => {
+                                // Earlier events may have got the wrong trees, so the watch cannot be resumed.
+                                tracing::warn!(resource = self.gvr.resource, "an event has no tree, listing again");
+                                if !deltas.is_empty() {
+                                    changed(deltas);
+                                }
+                                return Ok(End::Relist);
+                            }
+                        };
                         if object.is_err() {
                             // Malformed text is no object that the view does not accept.
                             serde_json::from_str::<serde::de::IgnoredAny>(event.object)?;
@@ -341,15 +355,28 @@ mod tests {
         }
     }
 
-    /// Answers each request with the next text, and never once there is none left.
+    /// Answers each request with the next text, and never once there is none left. The rest of a line that starts
+    /// with [`TREE`] is offered as a tree instead.
     struct Script(parking_lot::Mutex<std::vec::IntoIter<(u16, String)>>);
+
+    const TREE: &str = "tree ";
 
     #[async_trait::async_trait]
     impl Transport for Script {
-        async fn call(&self, _: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
+        async fn call(&self, request: http::Request<Bytes>) -> Result<http::Response<Body>, BoxError> {
             let next = self.0.lock().next();
             let Some((code, text)) = next else { return std::future::pending().await };
-            Ok(http::Response::builder().status(code).body(full(text))?)
+            let mut body = String::new();
+            for line in text.split_inclusive('\n') {
+                match line.strip_prefix(TREE) {
+                    Some(object) => {
+                        let channel = request.extensions().get::<TreeChannel>().unwrap();
+                        assert!(channel.offer(kelson_tree::parse(object.as_bytes())?));
+                    }
+                    None => body.push_str(line),
+                }
+            }
+            Ok(http::Response::builder().status(code).body(full(body))?)
         }
     }
 
@@ -359,9 +386,18 @@ mod tests {
         size: u8,
     }
 
+    /// The size at which decoding a tree panics.
+    const FATAL_SIZE: u8 = 13;
+
     impl Keyed for Small {
+        const READS_TREES: bool = true;
+
         fn meta(&self) -> &ObjectMeta {
             &self.metadata
+        }
+
+        fn decode_tree(tree: &kelson_tree::Value) -> serde_json::Result<Small> {
+            serde::Deserialize::deserialize(tree).inspect(|small: &Small| assert_ne!(small.size, FATAL_SIZE))
         }
     }
 
@@ -371,6 +407,15 @@ mod tests {
 
     fn event(kind: &str, object: &str) -> String {
         format!("{{\"type\":\"{kind}\",\"object\":{object}}}\n")
+    }
+
+    fn tree_event(kind: &str, object: &str) -> String {
+        format!("{TREE}{object}\n{}", event(kind, TreeChannel::PLACEHOLDER))
+    }
+
+    fn end_of_list(revision: u32) -> String {
+        let annotations = r#"{"k8s.io/initial-events-end":"true"}"#;
+        event("BOOKMARK", &format!(r#"{{"metadata":{{"resourceVersion":"{revision}","annotations":{annotations}}}}}"#))
     }
 
     /// Runs a reflector until the object `last` arrives; returns what it saw, as `name old-size new-size`.
@@ -420,6 +465,39 @@ mod tests {
         crate::kube::write_undecodable_objects(&mut metrics);
         let line = r#"{component="reflector \"test\"",resource="pods"} "#;
         assert!(metrics.contains(line), "{metrics}");
+    }
+
+    #[tokio::test]
+    async fn trees_and_texts_can_alternate_in_one_watch() {
+        let events = [
+            tree_event("ADDED", &object("a", "1", 1, 1)),
+            event("ADDED", &object("b", "2", 2, 2)),
+            tree_event("ADDED", &object("c", "3", 3, 3)),
+            tree_event("ADDED", &object("odd", "4", 4, 1000)),
+            end_of_list(5),
+            event("MODIFIED", &object("a", "1", 6, 6)),
+            tree_event("MODIFIED", &object("b", "2", 7, 7)),
+            tree_event("MODIFIED", &object("a", "1", 8, FATAL_SIZE.into())),
+            tree_event("DELETED", &object("b", "2", 9, 9)),
+            tree_event("DELETED", &object("c", "3", 10, -1)),
+            tree_event("ADDED", &object("last", "5", 11, 0)),
+        ];
+        let (seen, cache) = reflect(vec![(200, events.concat())]).await;
+        assert_eq!(seen, ["a - 1", "b - 2", "c - 3", "a 1 6", "b 2 7", "b 9 -", "c 3 -", "last - 0"]);
+        assert_eq!(cache.get("a").unwrap().size, 6, "the last state that could be decoded stays");
+    }
+
+    #[tokio::test]
+    async fn a_placeholder_without_its_tree_leads_to_a_new_list() {
+        let broken = [
+            end_of_list(1),
+            tree_event("ADDED", &object("a", "1", 2, 2)),
+            event("DELETED", TreeChannel::PLACEHOLDER),
+            event("ADDED", &object("never", "2", 4, 4)),
+        ];
+        let listed = tree_event("ADDED", &object("last", "3", 5, 0)) + &end_of_list(5);
+        let (seen, _) = reflect(vec![(200, broken.concat()), (200, listed)]).await;
+        assert_eq!(seen, ["a - 2", "last - 0", "a 2 -"]);
     }
 
     #[tokio::test]

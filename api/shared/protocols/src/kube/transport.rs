@@ -24,6 +24,11 @@ pub trait Transport: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug)]
 pub struct AuthorizeAsUpdate;
 
+/// Extension of a write to an API server in the same process. If the write succeeds, the server may answer with only
+/// `apiVersion`, `kind`, and the name, namespace, uid and resource version in `metadata`. It may also ignore this.
+#[derive(Clone, Copy, Debug)]
+pub struct BriefResponse;
+
 /// A body that is already whole.
 pub fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use kelson_common::prometheus::{Kind, TextWriter};
+use kelson_tree::Value;
 use parking_lot::Mutex;
 use serde::Deserialize;
 
@@ -33,10 +34,29 @@ impl Decoder {
         Decoder { decode, component: component.to_string(), resource, logged: HashSet::new() }
     }
 
+    pub fn reads_trees(&self) -> bool {
+        self.decode.reads_trees
+    }
+
     /// The object, or the metadata of one that cannot be decoded. The metadata is empty if it is malformed, too.
     pub fn decode(&mut self, text: &str) -> Result<AnyObject, Box<ObjectMeta>> {
+        let decode = self.decode.text;
+        self.attempt(|| decode(text), || serde_json::from_str(text))
+    }
+
+    /// Like [`Decoder::decode`], for a tree.
+    pub fn decode_tree(&mut self, tree: &Value) -> Result<AnyObject, Box<ObjectMeta>> {
+        let decode = self.decode.tree;
+        self.attempt(|| decode(tree), || Stub::deserialize(tree))
+    }
+
+    fn attempt(
+        &mut self,
+        decode: impl FnOnce() -> serde_json::Result<AnyObject>,
+        decode_stub: impl FnOnce() -> serde_json::Result<Stub>,
+    ) -> Result<AnyObject, Box<ObjectMeta>> {
         // Views compute while they are decoded, with numbers that users choose.
-        let decoded = panics::catch("reflector", || (self.decode)(text));
+        let decoded = panics::catch("reflector", decode);
         match decoded.unwrap_or_else(|panic| Err(serde::de::Error::custom(panic))) {
             Ok(object) => {
                 if !self.logged.is_empty() {
@@ -45,7 +65,7 @@ impl Decoder {
                 Ok(object)
             }
             Err(error) => {
-                let meta = Box::new(metadata(text));
+                let meta = Box::new(decode_stub().map(|stub| stub.metadata).unwrap_or_default());
                 self.report(meta.key(), &error);
                 Err(meta)
             }
@@ -67,10 +87,6 @@ impl Decoder {
 #[derive(Deserialize)]
 pub(super) struct Stub {
     pub metadata: ObjectMeta,
-}
-
-fn metadata(text: &str) -> ObjectMeta {
-    serde_json::from_str::<Stub>(text).map(|stub| stub.metadata).unwrap_or_default()
 }
 
 /// Appends the counter of undecodable objects of this process, in Prometheus' text format.

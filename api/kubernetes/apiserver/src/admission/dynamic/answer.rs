@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::{Map, Value};
+use kelson_tree::{Map, Value};
 
 /// The answer of a webhook.
 #[derive(Debug, Default)]
@@ -13,7 +13,7 @@ pub struct Verdict {
     /// A JSON patch, or null.
     pub patch: Value,
     pub warnings: Vec<String>,
-    pub annotations: Map<String, Value>,
+    pub annotations: Map,
 }
 
 /// Reads the response to the review `uid` in an API version.
@@ -78,7 +78,7 @@ pub fn parse(body: &[u8], (uid, version): (&str, &str), mutates: bool) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kelson_tree::json;
 
     fn read(response: Value, mutates: bool) -> Result<Verdict, String> {
         let review = json!({"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response});

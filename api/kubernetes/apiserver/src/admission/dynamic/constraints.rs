@@ -1,7 +1,7 @@
 //! The match constraints of webhooks, policies and bindings, parsed.
 
-use kelson_schema::custom::strings;
-use serde_json::Value;
+use kelson_kinds::custom::strings;
+use kelson_tree::Value;
 
 /// Resources and operations.
 #[derive(Debug)]

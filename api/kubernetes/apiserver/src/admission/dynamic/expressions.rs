@@ -1,7 +1,7 @@
 //! Expressions of webhooks and policies: their budgets, match conditions and composited variables.
 
 use kelson_generic::config_file::aggregate;
-use serde_json::Value;
+use kelson_tree::Value;
 
 use crate::cel::{self, Budget, EvaluationError, Expression, admission};
 
@@ -44,11 +44,6 @@ impl MatchConditions {
 
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
-    }
-
-    /// Whether one of them may look at the `managedFields` of the object.
-    pub fn read_entries(&self) -> bool {
-        self.0.iter().any(|(_, condition)| condition.as_ref().is_ok_and(|condition| condition.reads_entries))
     }
 
     /// Whether all conditions are true.

@@ -1,6 +1,6 @@
 //! All webhooks and policies of the cluster, compiled.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::policy::Policy;
 use super::webhook_config::Webhook;

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use kelson_kinds::validate::selector_matches;
+use kelson_tree::Value;
 
 use super::super::{Attributes, Operation};
 use super::constraints::{MatchConstraints, Rule};
 use super::policy::Binding;
 use crate::registry::{Served, Subresource};
-use crate::validate::selector_matches;
 
 fn has(items: &[String], wanted: &str) -> bool {
     items.iter().any(|item| item == "*" || item == wanted)

@@ -24,6 +24,6 @@ mod webhook_config;
 
 pub use hooks::CompiledHooks;
 pub use own_writes::{Guarded, write_own};
-pub use phases::{is_concerned, is_idle, may_mutate, mutate, validate};
+pub use phases::{is_concerned, is_idle, mutate, validate};
 pub use rounds::MutationRounds;
 pub use type_check::status as type_check;

@@ -1,7 +1,8 @@
 //! MutatingAdmissionPolicy: changes in CEL, as a configuration to apply or as a JSON patch.
 
 use http::StatusCode;
-use serde_json::Value;
+use kelson_kinds::patch;
+use kelson_tree::Value;
 
 use super::super::{Attributes, Operation};
 use super::expressions::{BUDGET, MANY_PARAMS, MATCH_BUDGET, RequestVariables, evaluate};
@@ -12,7 +13,7 @@ use super::{MutationRounds, review};
 use crate::cel::Budget;
 use crate::registry::Served;
 use crate::status::{ApiResult, StatusError};
-use crate::{field_manager, long_work, nesting, patch};
+use crate::{field_manager, long_work, nesting};
 
 /// Runs the policies one after the other.
 ///
@@ -118,10 +119,10 @@ fn mutate(
             if !is_patch {
                 value.check_structure_names("Object").map_err(|error| format!("type mismatch: {error}"))?;
             }
-            let Some(new) = apply(served, &shown, json, is_patch)? else { return Ok(false) };
+            let Some(new) = apply(served, &shown, json.into(), is_patch)? else { return Ok(false) };
             // Each mutation sees the result of the one before, which must not grow without limit.
             let limit = attributes.request.cluster.config.max_body;
-            if nesting::depth(&new) > nesting::MAX_PARSED || new.to_string().len() > limit {
+            if new.depth() > nesting::MAX_PARSED || new.to_string().len() > limit {
                 return Err("the mutated object is too large or nested too deeply".to_string());
             }
             take(attributes, served, shown.clone(), new, object).map_err(explain)

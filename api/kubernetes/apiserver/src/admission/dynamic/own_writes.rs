@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use kelson_tree::Value;
 use kelson_wire::store::{Object, Written};
-use serde_json::Value;
 
 use super::phases::{is_concerned, is_idle};
 use crate::admission::{Attributes, Operation};

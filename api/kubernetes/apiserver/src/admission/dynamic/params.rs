@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use kelson_kinds::validate::selector_matches;
+use kelson_tree::Value;
 use kelson_wire::kube::GroupVersion;
-use serde_json::Value;
 
 use super::super::Attributes;
 use super::policy::{Binding, Policy};
 use crate::registry::Served;
-use crate::validate::selector_matches;
 
 impl Policy {
     /// The resource of the parameters; `None` if the policy has none.

@@ -1,10 +1,9 @@
 //! Runs the hooks of a request.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
-use kelson_schema::features::{self, Gate};
-use serde_json::Value;
+use kelson_kinds::features::{self, Gate};
+use kelson_tree::Value;
 
 use super::hooks::{self, CompiledHooks, HookList};
 use super::policy::Policy;
@@ -13,9 +12,8 @@ use super::webhook_config::Webhook;
 use super::{MutationRounds, mutating_policy, validating_policy, webhook};
 use crate::admission::state::Computed;
 use crate::admission::{Attributes, Operation, Plugin};
-use crate::object::metadata_mut;
 use crate::request::ApiRequest;
-use crate::status::{ApiResult, StatusError};
+use crate::status::ApiResult;
 
 fn current_hooks(request: &ApiRequest<'_>) -> Arc<Computed<CompiledHooks>> {
     let manifests = &request.admission.manifests;
@@ -31,15 +29,6 @@ pub fn is_idle(request: &ApiRequest<'_>) -> bool {
 
 /// Whether the rules of a hook have the operation and the resource of a request.
 pub fn is_concerned(attributes: &Attributes<'_>) -> bool {
-    has_rule(attributes, true)
-}
-
-/// The same for the hooks that may change the object.
-pub fn may_mutate(attributes: &Attributes<'_>) -> bool {
-    has_rule(attributes, false)
-}
-
-fn has_rule(attributes: &Attributes<'_>, with_validating: bool) -> bool {
     if is_idle(attributes.request) {
         return false;
     }
@@ -49,15 +38,7 @@ fn has_rule(attributes: &Attributes<'_>, with_validating: bool) -> bool {
             || policies.all.iter().any(|policy| policy.matcher.concerns(attributes))
     };
     has(&hooks.mutating_webhooks, &hooks.mutating_policies)
-        || (with_validating && has(&hooks.validating_webhooks, &hooks.validating_policies))
-}
-
-/// Whether an expression of a validating hook for a request may look at the `managedFields` of the object.
-fn read_entries(hooks: &CompiledHooks, attributes: &Attributes<'_>) -> bool {
-    let policies = hooks.validating_policies.all.iter().filter(|policy| policy.reads_entries);
-    let webhooks = hooks.validating_webhooks.all.iter().filter(|webhook| webhook.conditions.read_entries());
-    let mut matchers = policies.map(|policy| &policy.matcher).chain(webhooks.map(|webhook| &webhook.matcher));
-    matchers.any(|matcher| matcher.concerns(attributes))
+        || has(&hooks.validating_webhooks, &hooks.validating_policies)
 }
 
 /// The hooks of a plugin that may see a request, if there are any. Exemptions keep a cluster repairable: stored
@@ -98,15 +79,8 @@ pub async fn mutate(attributes: &Attributes<'_>, object: &mut Value, rounds: &mu
 /// What one of them refuses, or why it could not be asked.
 pub async fn validate(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()> {
     let hooks = &current_hooks(attributes.request).value;
-    let mut object = Cow::Borrowed(object);
-    let mut entries = attributes.entries.as_deref();
-    if let Some(text) = entries.take_if(|_| read_entries(hooks, attributes)) {
-        let parsed = serde_json::from_str(text).map_err(StatusError::internal)?;
-        metadata_mut(object.to_mut())?.insert("managedFields".into(), parsed);
-    }
-    let written = (attributes.operation != Operation::Delete).then_some(&*object);
+    let written = (attributes.operation != Operation::Delete).then_some(object);
     let mut versions = Versions::new(attributes, written);
-    versions.entries = entries;
     if let Some(policies) = eligible(&hooks.validating_policies, Plugin::ValidatingAdmissionPolicy, attributes) {
         validating_policy::run(policies, attributes, &mut versions)?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::constraints::MatchConstraints;
 use super::expressions::{CompiledExpression, MatchConditions, RequestVariables, Variables, compile, evaluate};
@@ -34,8 +34,6 @@ pub struct Policy {
     pub bindings: Vec<Binding>,
     /// Whether it wants to see changes that others make after it.
     pub reinvoked: bool,
-    /// Whether an expression may look at the `managedFields` of the object.
-    pub reads_entries: bool,
 }
 
 impl Policy {
@@ -67,7 +65,6 @@ impl Policy {
             variables,
             conditions: MatchConditions::parse(&spec["matchConditions"]),
             spec: spec.clone(),
-            reads_entries: expressions.values().flatten().any(|expression| expression.reads_entries),
             expressions,
             bindings: bindings.collect(),
             reinvoked: spec["reinvocationPolicy"] == "IfNeeded",
@@ -106,7 +103,7 @@ fn collect(value: &Value, expressions: &mut BTreeMap<String, CompiledExpression>
             for (name, value) in map {
                 if let (true, Value::String(source)) = (name.ends_with("xpression"), value) {
                     if !source.is_empty() {
-                        expressions.entry(source.clone()).or_insert_with(|| compile(value));
+                        expressions.entry(source.into()).or_insert_with(|| compile(value));
                     }
                 } else {
                     collect(value, expressions);

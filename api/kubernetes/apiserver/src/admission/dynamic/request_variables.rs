@@ -1,6 +1,6 @@
 //! The variables that a request gives the expressions of webhooks and policies.
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::super::Attributes;
 use super::expressions::RequestVariables;
@@ -42,9 +42,9 @@ impl<'a> RequestVariables<'a> {
         request: &'a Value,
     ) -> RequestVariables<'a> {
         RequestVariables(vec![
-            ("object", cel::Value::from_json(object)),
-            ("oldObject", cel::Value::from_json(old)),
-            ("request", cel::Value::from_json(request)),
+            ("object", cel::Value::from_tree(object)),
+            ("oldObject", cel::Value::from_tree(old)),
+            ("request", cel::Value::from_tree(request)),
             ("authorizer.requestResource", authorizers.request_resource.clone()),
             ("authorizer", authorizers.any.clone()),
         ])
@@ -53,7 +53,7 @@ impl<'a> RequestVariables<'a> {
     /// Adds a variable.
     #[must_use]
     pub fn with(mut self, name: &'static str, value: &'a Value) -> RequestVariables<'a> {
-        self.0.push((name, cel::Value::from_json(value)));
+        self.0.push((name, cel::Value::from_tree(value)));
         self
     }
 }

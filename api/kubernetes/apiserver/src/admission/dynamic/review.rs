@@ -1,36 +1,26 @@
 //! AdmissionRequests: a request as webhooks and expressions see it.
 
-use serde_json::{Value, json};
+use kelson_tree::{Value, json};
 
 use super::super::Attributes;
-use crate::cluster::write_with_entries;
 use crate::registry::Served;
 
-/// Bytes of a review with a small object.
+/// Bytes of a review without its objects.
 const USUAL_REVIEW: usize = 2 << 10;
 
-/// The text of an `AdmissionReview` in a `version` of its group. `request` is the result of [`request`], and `entries`
-/// are `managedFields` that the object lacks.
-pub fn text(
-    (version, uid): (&str, &str),
-    request: &Value,
-    (object, entries): (&Value, Option<&str>),
-    old: &Value,
-) -> serde_json::Result<Vec<u8>> {
-    let mut text = Vec::with_capacity(USUAL_REVIEW + 3 * entries.map_or(0, str::len));
+/// The text of an `AdmissionReview` in a `version` of its group. `request` is the result of [`request`].
+pub fn text((version, uid): (&str, &str), request: &Value, object: &Value, old: &Value) -> Vec<u8> {
+    let mut text = Vec::with_capacity(USUAL_REVIEW + object.text_length() + old.text_length());
     text.extend(format!(r#"{{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/{version}","request":"#).bytes());
-    serde_json::to_writer(&mut text, request)?;
+    request.write(&mut text);
     // The request gets further members.
     text.pop();
     text.extend(format!(r#","uid":"{uid}","object":"#).bytes());
-    match entries {
-        Some(entries) => write_with_entries(object, entries, &mut text)?,
-        None => serde_json::to_writer(&mut text, object)?,
-    }
+    object.write(&mut text);
     text.extend_from_slice(br#","oldObject":"#);
-    serde_json::to_writer(&mut text, old)?;
+    old.write(&mut text);
     text.extend_from_slice(b"}}");
-    Ok(text)
+    text
 }
 
 /// Group, version and kind of what a request has as its object.

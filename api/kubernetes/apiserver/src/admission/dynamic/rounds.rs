@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 /// Which hooks ran already, and which of them have to run again after later changes.
 #[derive(Default)]

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::{Value, json};
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Value, json};
 
 use crate::cel::admission::{PolicyVariables, authorizer_variable, request_variable};
 use crate::cel::types::{self, Type};
 use crate::cel::{Checked, Dialect};
 use crate::registry::{Catalog, ObjectType, Served};
-use crate::validate::read::list;
 
 /// Kinds that are looked at.
 const MAX_KINDS: usize = 10;

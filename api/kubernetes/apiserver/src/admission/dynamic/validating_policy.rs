@@ -3,8 +3,9 @@
 use std::cell::LazyCell;
 
 use http::StatusCode;
-use kelson_schema::versions;
-use serde_json::{Value, json};
+use kelson_kinds::validate::read::list;
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 
 use super::super::Attributes;
 use super::expressions::{BUDGET, MANY_PARAMS, MATCH_BUDGET, RequestVariables, Variables, evaluate};
@@ -14,7 +15,6 @@ use super::versions::Versions;
 use crate::cel::Budget;
 use crate::long_work;
 use crate::status::{ApiResult, StatusError};
-use crate::validate::read::list;
 
 /// Failures in the audit annotation of one request.
 const MAX_AUDITED_FAILURES: usize = 50;
@@ -199,7 +199,7 @@ fn validate<'v>(
             value.to_json().ok_or_else(|| "the result is not a boolean".to_string())
         });
         match outcome {
-            Ok(Value::Bool(true)) => {}
+            Ok(serde_json::Value::Bool(true)) => {}
             Ok(_) => failures.push(Failure {
                 index,
                 message: message(policy, validation, facts, variables, budget),
@@ -230,8 +230,8 @@ fn annotate<'v>(
             Ok(value.to_json())
         });
         match value {
-            Ok(Some(Value::String(value))) => add(annotations, &annotation["key"], value.trim()),
-            Ok(Some(Value::Null)) => {}
+            Ok(Some(serde_json::Value::String(value))) => add(annotations, &annotation["key"], value.trim()),
+            Ok(Some(serde_json::Value::Null)) => {}
             Ok(_) => failures.push(Failure::annotation(format!(
                 "valueExpression '{}' resulted in unsupported return type. Return type must be either string or null.",
                 source.as_str().unwrap_or_default()

@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use kelson_schema::{nulls, versions};
-use serde_json::{Value, json};
+use kelson_kinds::{nulls, versions};
+use kelson_tree::{Value, json};
 
 use super::super::{Attributes, Operation, connect_options};
 use super::review;
@@ -18,8 +18,6 @@ pub struct Versioned<'a> {
     /// The object and the one that it replaces. Null where there is none.
     pub object: Cow<'a, Value>,
     pub old: Cow<'a, Value>,
-    /// See [`Versions::entries`].
-    pub entries: Option<&'a str>,
     /// The `AdmissionRequest` without these objects.
     pub request: Value,
 }
@@ -29,8 +27,6 @@ pub struct Versions<'a> {
     attributes: &'a Attributes<'a>,
     /// `None` for a deletion.
     pub object: Option<&'a Value>,
-    /// The text of the object's `managedFields`, if its tree lacks them.
-    pub entries: Option<&'a str>,
     made: Vec<Arc<Versioned<'a>>>,
 }
 
@@ -137,7 +133,7 @@ fn is_shown_as(served: &Served, object: &Value, shown: &Value) -> bool {
 
 impl<'a> Versions<'a> {
     pub fn new(attributes: &'a Attributes<'a>, object: Option<&'a Value>) -> Versions<'a> {
-        Versions { attributes, object, entries: None, made: Vec::new() }
+        Versions { attributes, object, made: Vec::new() }
     }
 
     /// The request as `served` has it.
@@ -152,7 +148,6 @@ impl<'a> Versions<'a> {
             served: served.clone(),
             object: present_or_null(self.attributes, served, self.object)?,
             old: present_or_null(self.attributes, served, self.attributes.old)?,
-            entries: self.entries,
             request: review::request(self.attributes, served),
         });
         self.made.push(version.clone());

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::StatusCode;
-use serde_json::{Value, json};
+use kelson_kinds::patch;
+use kelson_tree::{Value, json};
 use tokio::time::Instant;
 
 use super::super::metrics::{Stage, WebhookOutcome, observe_webhook};
@@ -17,7 +18,6 @@ use super::versions::{Versioned, Versions, take};
 use super::webhook_config::Webhook;
 use super::{MutationRounds, review};
 use crate::outbound::CallError;
-use crate::patch;
 use crate::registry::Served;
 use crate::request::notes::PATCH_ANNOTATION;
 use crate::status::{ApiResult, StatusError};
@@ -81,8 +81,7 @@ impl Webhook {
         let target = &target.with_credentials(users);
         let _wait = crate::request::waits::Wait::begin();
         let uid = uuid::Uuid::new_v4().to_string();
-        let review = review::text((version, &uid), &shown.request, (&shown.object, shown.entries), &shown.old)
-            .map_err(|error| Refusal::Failed(format!("could not create admission objects: {error}")))?;
+        let review = review::text((version, &uid), &shown.request, &shown.object, &shown.old);
         let outbound = &attributes.request.cluster.outbound;
         // The webhook learns how long the request can still wait, rounded up to seconds.
         let left = attributes.request.deadline.saturating_duration_since(Instant::now());

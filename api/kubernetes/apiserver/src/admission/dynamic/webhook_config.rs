@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::constraints::MatchConstraints;
 use super::expressions::MatchConditions;

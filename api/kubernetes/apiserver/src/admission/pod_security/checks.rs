@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use kelson_schema::versions;
-use serde_json::Value;
+use kelson_kinds::versions;
+use kelson_tree::Value;
 
 use super::policy::{Level, Standard};
 
@@ -473,7 +473,7 @@ fn user_zero(pod: &Pod<'_>) -> Option<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The metrics of PodSecurity. Namespaces that allow everything have no evaluations.
 
 use kelson_generic::metrics::{Metric, Registry};
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
 
 use super::policy::{LATEST, Level, Standard};
 use crate::admission::{Attributes, Operation};

@@ -6,8 +6,8 @@ pub(super) mod policy;
 
 use std::collections::BTreeMap;
 
+use kelson_tree::Value;
 use rustc_hash::FxHashSet;
-use serde_json::Value;
 
 use super::chain::Resources;
 use super::{AdmissionState, Attributes, Operation, Plugin};
@@ -15,7 +15,6 @@ use crate::cluster::ClusterState;
 use crate::json_scan;
 use crate::object::metadata_text;
 use crate::registry::Resource;
-use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
 use checks::Violation;
 use policy::{Level, Policy, Standard};
@@ -70,18 +69,6 @@ fn policy(attributes: &Attributes<'_>) -> Option<(Policy, Vec<Cause>)> {
         Applied::Privileged => {}
     }
     None
-}
-
-/// Whether the annotations of a new pod's request say nothing but that its namespace allows everything. They then hold
-/// for each further pod, and no evaluation has to be counted.
-pub fn has_repeatable_annotations(request: &ApiRequest<'_>) -> bool {
-    match request.notes.annotations().as_slice() {
-        [] => true,
-        [(key, _)] if key == ENFORCE_POLICY => {
-            matches!(applied(&Attributes::new(request, Operation::Create, false)), Applied::Privileged)
-        }
-        _ => false,
-    }
 }
 
 fn is_exempt_namespace(attributes: &Attributes<'_>) -> bool {

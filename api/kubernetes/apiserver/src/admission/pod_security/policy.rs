@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use crate::status::Cause;
 
@@ -58,7 +58,7 @@ impl Policy {
     /// The first value that is no level or no version.
     pub fn of_defaults(defaults: &BTreeMap<String, String>) -> Result<Policy, String> {
         let open = Standard { level: Level::Privileged, version: LATEST };
-        let mut labels = serde_json::json!({"pod-security.kubernetes.io/warn": "privileged"});
+        let mut labels = kelson_tree::json!({"pod-security.kubernetes.io/warn": "privileged"});
         defaults
             .iter()
             .for_each(|(name, value)| labels[format!("pod-security.kubernetes.io/{name}")] = value.as_str().into());
@@ -127,7 +127,7 @@ fn parse_version(text: &str) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

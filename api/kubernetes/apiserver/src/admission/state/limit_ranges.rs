@@ -1,9 +1,10 @@
 //! The LimitRanges of the cluster, parsed.
 
-use kelson_wire::kube::quota::{ResourceList, resource_list};
+use kelson_tree::{Map, Value};
+use kelson_wire::kube::quota::ResourceList;
 use rustc_hash::FxHashMap;
-use serde_json::{Map, Value};
 
+use crate::admission::amounts::resource_list;
 use crate::cluster::ClusterState;
 
 /// The LimitRanges of each namespace that has any.
@@ -15,8 +16,8 @@ pub struct Limit {
     pub min: ResourceList,
     pub max: ResourceList,
     pub ratio: ResourceList,
-    pub default: Map<String, Value>,
-    pub default_request: Map<String, Value>,
+    pub default: Map,
+    pub default_request: Map,
 }
 
 impl Limit {

@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use kelson_generic::metrics::{Metric, Registry, hash_label};
-use kelson_schema::features::{FeatureGates, Gate};
-use serde_json::Value;
+use kelson_kinds::features::{FeatureGates, Gate};
+use kelson_kinds::validate::parse_strict_yaml;
+use kelson_kinds::validate::read::{list, text};
+use kelson_tree::Value;
 
 use crate::object::metadata_text;
 use crate::registry::{builtin, strategy};
-use crate::validate::parse_strict_yaml;
-use crate::validate::read::{list, text};
 
 const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 /// The end of all names. The API refuses it for new objects.

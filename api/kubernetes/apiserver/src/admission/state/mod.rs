@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use kelson_generic::admission::AdmissionConfig;
 use kelson_generic::webhook::HttpClient;
-use kelson_schema::features::Gate;
+use kelson_kinds::features::Gate;
 
 use super::chain::{Chain, Table};
 use super::dynamic::CompiledHooks;

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Response;
+use kelson_tree::{Value, json};
 use kelson_wire::clock::Instant;
 use kelson_wire::kube::{Body, timestamp};
-use serde_json::{Value, json};
 
 use super::{AggregatedApi, ApiBackend};
 use crate::cache::Entry;

@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::{StreamExt, stream};
 use http::Request;
+use kelson_tree::Value;
 use kelson_wire::clock;
 use kelson_wire::kube::full;
-use serde_json::Value;
 
 use crate::cluster::ClusterState;
 use crate::outbound::{Server, kubelet_address};
@@ -89,7 +89,7 @@ pub(super) async fn fetch(cluster: &ClusterState) -> Samples {
     let summaries = stream::iter(kubelets(cluster)).map(|kubelet| async move {
         let request = Request::get("/stats/summary?only_cpu_and_memory=true").body(full("")).ok()?;
         match cluster.outbound.fetch(&kubelet, request, TIMEOUT).await {
-            Ok(response) if response.status().is_success() => serde_json::from_slice::<Value>(response.body()).ok(),
+            Ok(response) if response.status().is_success() => kelson_tree::parse(response.body()).ok(),
             Ok(response) => {
                 tracing::debug!(status = %response.status(), "a kubelet has no summary");
                 None
@@ -113,7 +113,7 @@ pub(super) async fn fetch(cluster: &ClusterState) -> Samples {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use kelson_tree::json;
 
     #[test]
     fn summaries_of_one_or_several_nodes_are_read() {

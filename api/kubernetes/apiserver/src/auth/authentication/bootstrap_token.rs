@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kelson_objects::core::Secret;
+use kelson_objects::tree::core::Secret;
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use sha2::{Digest, Sha256};
@@ -98,8 +98,8 @@ fn is_bootstrap_group(group: &str) -> bool {
 mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
-    use kelson_objects::Object;
-    use serde_json::{Value, json};
+    use kelson_objects::tree::Object;
+    use kelson_tree::{Value, json};
 
     use super::*;
 

@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use kelson_objects::Object;
-use kelson_objects::core::Secret;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::Secret;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{ObjectMeta, timestamp};
-use serde_json::{Value, json};
 
 /// Namespace of the records, of join tokens and of kube-proxy's account.
 pub(crate) const NAMESPACE: &str = "kube-system";
@@ -70,7 +70,11 @@ impl Enrollment {
     }
 
     /// A new Secret with the record.
-    pub fn to_secret(&self, node: &str) -> Value {
+    pub fn to_secret(&self, node: &str) -> serde_json::Value {
+        self.secret(node).into()
+    }
+
+    pub(crate) fn secret(&self, node: &str) -> Value {
         let metadata = json!({"name": Enrollment::secret_name(node), "namespace": NAMESPACE});
         let mut secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque"});
         self.write_to(&mut secret, node);
@@ -117,14 +121,14 @@ mod tests {
     use super::*;
 
     fn read(secret: &Value) -> Enrollment {
-        Enrollment::of(&serde_json::from_value(secret["metadata"].clone()).unwrap())
+        Enrollment::of(&kelson_tree::from_value(secret["metadata"].clone()).unwrap())
     }
 
     #[test]
     fn an_enrollment_follows_its_join_token_and_then_one_node() {
         let now = SystemTime::now();
         let mut enrollment = Enrollment { id: "x".into(), join_token: Some("t/1".into()), ..Enrollment::default() };
-        assert_eq!(read(&enrollment.to_secret("a")), enrollment);
+        assert_eq!(read(&enrollment.secret("a")), enrollment);
         assert_eq!(enrollment.standing("x", None, now), Joining("t/1"));
         assert_eq!(enrollment.standing("x", Some("1"), now), Valid);
         for other in ["", "y"] {
@@ -132,7 +136,7 @@ mod tests {
         }
 
         enrollment.node_uid = Some("1".into());
-        let mut orphan = enrollment.to_secret("a");
+        let mut orphan = enrollment.secret("a");
         orphan["metadata"]["ownerReferences"] = json!([]);
         let orphan = read(&orphan);
         assert_eq!([Some("1"), Some("2"), None].map(|node| orphan.standing("x", node, now)), [Valid, Ended, Ended]);

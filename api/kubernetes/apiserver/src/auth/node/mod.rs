@@ -9,13 +9,13 @@ mod relations;
 
 pub use references::refers_to_anything;
 
-use kelson_schema::features::{self, Feature, FeatureGates};
+use kelson_kinds::features::{self, Feature, FeatureGates};
 
 use super::rbac::{PolicyRule, node_rules};
 use super::request::selected;
 use super::{Attributes, Authorizer, Decision, ResourceAttributes, User};
 use crate::registry::Catalog;
-use crate::validate::format::dns_subdomain;
+use kelson_kinds::validate::format::dns_subdomain;
 use relations::{Kind, Relations};
 
 const NODE_LEASES: &str = "kube-node-lease";

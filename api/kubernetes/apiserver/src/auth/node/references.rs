@@ -1,7 +1,7 @@
 //! Where pods and volumes name other objects.
 
-use kelson_schema::validate::read::list;
-use serde_json::Value;
+use kelson_kinds::validate::read::list;
+use kelson_tree::Value;
 
 /// Kinds of objects that a pod names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +163,7 @@ fn has(value: &Value, path: &str, wanted: &dyn Fn(&str) -> bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use kelson_tree::json;
 
     use super::*;
 

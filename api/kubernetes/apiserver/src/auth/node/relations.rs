@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::references::{Reference, refers, refers_to_volume_secret};
 use crate::cache::{Cache, Entry, Scope};

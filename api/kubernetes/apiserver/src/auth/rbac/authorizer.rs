@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use kelson_schema::features::FeatureGates;
+use kelson_kinds::features::FeatureGates;
 use kelson_wire::store::Store;
 use parking_lot::Mutex;
 

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use kelson_tree::{Map, Value, json};
 use kelson_wire::store::Written;
-use serde_json::{Map, Value, json};
 
 use super::Rbac;
 use super::binding::{StoredBinding, Subject};
@@ -97,13 +97,13 @@ fn inherit_restriction(served: &Served, object: &DefaultObject, value: &mut Valu
     for (pointer, field) in [("", "subjects"), ("/metadata", "labels"), ("/metadata", "annotations")] {
         let Some(Value::Object(target)) = value.pointer_mut(pointer) else { continue };
         target.remove(field);
-        target.extend(source.pointer(&format!("{pointer}/{field}")).map(|found| (field.into(), found.clone())));
+        target.extend(source.pointer(&format!("{pointer}/{field}")).map(|found| (field, found.clone())));
     }
     complete(object, value);
 }
 
 fn create(object: &DefaultObject) -> Value {
-    let mut labels: Map<String, Value> = object.labels.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
+    let mut labels: Map = object.labels.iter().map(|(key, value)| (key.clone(), json!(value))).collect();
     labels.insert(BOOTSTRAPPING.0.into(), BOOTSTRAPPING.1.into());
     let mut value = json!({
         "apiVersion": format!("{GROUP}/v1"),
@@ -142,7 +142,7 @@ fn complete(object: &DefaultObject, value: &mut Value) -> bool {
     add_absent(value, "annotations", [(AUTO_UPDATE, "true")].into_iter());
     match &object.role_ref {
         Some(role) => {
-            let stored: StoredBinding = serde_json::from_value(value.clone()).unwrap_or_default();
+            let stored: StoredBinding = kelson_tree::from_value(value.clone()).unwrap_or_default();
             if stored.role_ref != *role {
                 value["roleRef"] = json!(role);
             }
@@ -150,7 +150,7 @@ fn complete(object: &DefaultObject, value: &mut Value) -> bool {
             append(value, "subjects", absent.collect::<Vec<&Subject>>());
         }
         None if object.aggregate.is_empty() => {
-            let rules: Vec<PolicyRule> = serde_json::from_value(value["rules"].clone()).unwrap_or_default();
+            let rules: Vec<PolicyRule> = kelson_tree::from_value(value["rules"].clone()).unwrap_or_default();
             append(value, "rules", missing(&rules.iter().collect::<Vec<_>>(), &object.rules));
         }
         None => {

@@ -15,8 +15,8 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use kelson_schema::features::{FeatureGates, Gate};
-use kelson_schema::versions;
+use kelson_kinds::features::{FeatureGates, Gate};
+use kelson_kinds::versions;
 
 use super::binding::{RoleRef, Subject};
 use super::rule::PolicyRule;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use super::binding::{MissingRole, StoredBinding, StoredRole};
 use super::cover::{join, missing_bounded};
@@ -71,13 +71,13 @@ fn written(request: &ApiRequest<'_>, role: &Value) -> ApiResult<Option<Vec<Polic
     if request.authorize("escalate", asked) == Decision::Allow {
         return Ok(None);
     }
-    let role = serde_json::from_value::<StoredRole>(role.clone());
+    let role = kelson_tree::from_value::<StoredRole>(role.clone());
     Ok(Some(role.map_err(|error| StatusError::bad_request(format!("the rules cannot be read: {error}")))?.rules))
 }
 
 /// The rules of the role that a binding grants, unless the user may bind it.
 async fn granted(request: &ApiRequest<'_>, binding: &Value) -> ApiResult<Option<Vec<PolicyRule>>> {
-    let role = serde_json::from_value::<StoredBinding>(binding.clone()).unwrap_or_default().role_ref;
+    let role = kelson_tree::from_value::<StoredBinding>(binding.clone()).unwrap_or_default().role_ref;
     let namespace = request.target.namespace.as_str();
     let (plural, role_namespace) = if role.kind == "Role" { ("roles", namespace) } else { ("clusterroles", "") };
     let asked = ResourceAttributes {

@@ -9,9 +9,9 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kelson_tree::Value;
 use kelson_wire::space::{Usage, WritePriority};
 use kelson_wire::store::{BackendError, Changes, Got, ListOptions, Listed, Store, StoreError, Written};
-use serde_json::Value;
 
 use crate::{nesting, protobuf};
 

@@ -1,7 +1,7 @@
 //! Which writes a full store accepts.
 
+use kelson_tree::Value;
 use kelson_wire::space::WritePriority::{self, Critical, High, Normal};
-use serde_json::Value;
 
 /// Resources without which nodes cannot join or renew their certificates, Services lose their backends, volumes stay
 /// where they are, or a workload controller stops before it scales down.

@@ -1,5 +1,5 @@
+use kelson_tree::{Value, json};
 use kelson_wire::space::WritePriority::{Critical, High, Normal};
-use serde_json::{Value, json};
 
 use super::priority::{of_resource, of_update};
 

@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use kelson_common::cidr::parse_ip_sloppy;
-use serde_json::Value;
+use kelson_kinds::validate::read::{list, text};
+use kelson_tree::Value;
 
 use super::cluster_ips::Unallocated;
 use super::held::{Held, Owner, delete_if};
@@ -13,7 +14,6 @@ use crate::cluster::ClusterState;
 use crate::registry::{Resource, strategy};
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::validate::read::{list, text};
 use crate::{json_scan, protobuf};
 
 /// What a write has allocated in the store so far; nothing for other kinds than Service.
@@ -123,7 +123,7 @@ impl Claim<'_> {
         strategy::add_defaults(resource, service);
         let ranges = cluster.config.service_ranges();
         let families: Vec<_> = ranges.iter().map(|range| cluster_ips::family(range.addr())).collect();
-        let errors = kelson_schema::complete_service_addresses(service, old, &families);
+        let errors = kelson_kinds::complete_service_addresses(service, old, &families);
         strategy::reject_invalid(resource, service, &errors)?;
         let Some(spec) = service.get_mut("spec").filter(|spec| spec.is_object()) else { return Ok(()) };
         let old = old.map_or(&Value::Null, |old| &old["spec"]);

@@ -6,16 +6,16 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use kelson_common::cidr::{self, IpNet};
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Value, json};
 use kelson_wire::store::{BackendError, Written};
 use rand::RngExt;
-use serde_json::{Value, json};
 
 use super::held::{Held, Owner, Record, delete_if};
 use crate::admission::{Guarded, write_own};
 use crate::cluster::ClusterState;
 use crate::request::ApiRequest;
 use crate::status::StatusError;
-use crate::validate::read::list;
 
 /// Name of the ServiceCIDR with the ranges of the configuration.
 pub(crate) const DEFAULT_RANGE: &str = "kubernetes";

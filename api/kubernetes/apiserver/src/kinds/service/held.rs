@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kelson_common::cidr::parse_ip_sloppy;
+use kelson_kinds::validate::read::list;
+use kelson_tree::{Value, json};
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::{BackendError, Written};
-use serde_json::{Value, json};
 
 use crate::cache::Cache;
 use crate::cluster::ClusterState;
 use crate::object::{metadata_text, new_uid};
 use crate::protobuf;
-use crate::validate::read::list;
 
 /// Addresses and node ports.
 #[derive(Debug, Default, PartialEq)]

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kelson_tree::{Value, json};
 use kelson_wire::store::{BackendError, Written};
-use serde_json::{Value, json};
 
 use super::held::{Held, Owner, Record};
 use super::port_choice::PortChoice;

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use kelson_kinds::validate::read::list;
+use kelson_tree::Value;
 use rand::RngExt;
-use serde_json::Value;
 
 use crate::status::{ApiResult, Cause, StatusError};
-use crate::validate::read::list;
 
 /// The node ports of a cluster during one write.
 pub(super) struct PortChoice<'a> {

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kelson_tree::Value;
 use kelson_wire::store::{BackendError, ListOptions};
-use serde_json::Value;
 use tokio::time::Instant;
 
 use super::cluster_ips;

@@ -10,8 +10,8 @@ mod relay;
 mod websocket;
 
 use http::Method;
+use kelson_tree::Value;
 use kelson_wire::url::format_url;
-use serde_json::Value;
 
 use super::kubelet::kubelet_of;
 use super::log::container;

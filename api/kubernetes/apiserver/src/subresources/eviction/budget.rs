@@ -1,10 +1,11 @@
 //! What a PodDisruptionBudget says about the eviction of a pod.
 
 use http::StatusCode;
-use kelson_schema::versions;
+use kelson_kinds::validate;
+use kelson_kinds::versions;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::ListOptions;
-use serde_json::{Value, json};
 
 use super::set_condition;
 use crate::admission::{Guarded, write_own};
@@ -12,7 +13,6 @@ use crate::cluster::CurrentObject;
 use crate::object::metadata_text;
 use crate::request::ApiRequest;
 use crate::status::{ApiResult, StatusError};
-use crate::validate;
 
 /// Evictions of one budget that its controller has not confirmed yet.
 const MAX_DISRUPTED: usize = 2000;
@@ -55,7 +55,9 @@ pub(super) async fn clear(request: &ApiRequest<'_>, pod: &Value, dry_run: bool) 
         match write_own(request, budgets, &value, object.mod_revision).await? {
             Guarded::Stored | Guarded::Changed(None) => return Ok(Clearance::Granted),
             Guarded::Refused(refusal) => return Err(refusal),
-            Guarded::Changed(Some(now)) => budget = CurrentObject::parse(&budgets.storage.resource, now)?,
+            Guarded::Changed(Some(now)) => {
+                budget = CurrentObject::parse(request.cluster, &budgets.storage.resource, now)?
+            }
         }
     }
     Err(unsettled(&name))
@@ -67,7 +69,7 @@ async fn find(request: &ApiRequest<'_>, pod: &Value) -> ApiResult<Option<Current
     let prefix = resource.prefix(&request.target.namespace);
     let mut found = None;
     for object in request.cluster.store.list(prefix.into(), ListOptions::default()).await?.objects {
-        let budget = CurrentObject::parse(resource, object)?;
+        let budget = CurrentObject::parse(request.cluster, resource, object)?;
         let selects = validate::selector_matches(&budget.value["spec"]["selector"], &pod["metadata"]["labels"]);
         if selects == Some(true) && found.replace(budget).is_some() {
             let message =

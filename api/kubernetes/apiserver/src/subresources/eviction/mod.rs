@@ -3,9 +3,9 @@
 mod budget;
 
 use http::StatusCode;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::timestamp;
 use kelson_wire::store::Written;
-use serde_json::{Value, json};
 
 use crate::admission::{self, Attributes};
 use crate::cluster::{CurrentObject, system_fields};
@@ -127,7 +127,9 @@ impl Eviction<'_> {
                     return Err(StatusError::not_found(target.resource(), &target.name));
                 }
                 Written::Conflict { .. } if is_guarded => return Ok(None),
-                Written::Conflict { current: Some(now), .. } => pod = CurrentObject::parse(target.resource(), now)?,
+                Written::Conflict { current: Some(now), .. } => {
+                    pod = CurrentObject::parse(self.request.cluster, target.resource(), now)?
+                }
             }
         }
         Err(StatusError::modified(target.resource(), &target.name))

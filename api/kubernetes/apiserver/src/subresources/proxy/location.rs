@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use serde_json::Value;
+use kelson_tree::Value;
 
 use crate::object::{list_at, text_at};
 use crate::outbound::{Address, Server, Trust};

@@ -5,7 +5,7 @@ use super::*;
 /// The status and the reason of a condition, such as `True NoConflicts`.
 async fn condition(cluster: &Cluster, path: &str, kind: &str) -> String {
     let definition = cluster.get(path).await.ok();
-    let found = kelson_schema::custom::status::condition(&definition, kind).cloned().unwrap_or_default();
+    let found = kelson_kinds::custom::status::condition(&definition, kind).cloned().unwrap_or_default();
     ["status", "reason"].map(|field| found[field].as_str().unwrap_or_default()).join(" ")
 }
 

@@ -81,7 +81,7 @@ fn a_request_of_the_pod_does_not_hide_those_of_its_containers() {
     let cpu = |own: &str| {
         let containers = json!([{"name": "c", "resources": {"requests": {"cpu": "64"}}}]);
         let pod = json!({"spec": {"resources": {"requests": {"cpu": own}}, "containers": containers}});
-        quota::usage("", "pods", &pod)["requests.cpu"].to_string()
+        quota::usage("", "pods", &pod.into())["requests.cpu"].to_string()
     };
     assert_eq!([cpu("1m"), cpu("70")], ["64", "70"]);
 }
@@ -89,7 +89,7 @@ fn a_request_of_the_pod_does_not_hide_those_of_its_containers() {
 #[test]
 fn a_pod_with_the_longest_grace_period_still_counts() {
     let metadata = json!({"deletionTimestamp": "2020-01-01T00:00:00Z", "deletionGracePeriodSeconds": i64::MAX});
-    assert!(quota::usage("", "pods", &json!({"metadata": metadata, "spec": {}})).contains_key("pods"));
+    assert!(quota::usage("", "pods", &json!({"metadata": metadata, "spec": {}}).into()).contains_key("pods"));
 }
 
 #[tokio::test]

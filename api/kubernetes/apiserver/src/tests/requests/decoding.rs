@@ -1,4 +1,4 @@
-//! Subresources and fast paths read bodies and encode responses by the rules of all other writes.
+//! Subresources and frequent writes read bodies and encode responses by the rules of all other writes.
 
 use super::*;
 use crate::pki::Authority;
@@ -19,7 +19,7 @@ pub(super) async fn with_objects() -> Cluster {
     cluster.post(&format!("{NAMESPACE}/replicationcontrollers"), controller).await.ok();
     cluster.post(&format!("{NAMESPACE}/serviceaccounts"), named("a")).await.ok();
     cluster.post(PODS, pod("a")).await.ok();
-    // A consistent read waits for the cache, without which there is no fast path.
+    // A consistent read waits for the cache, without which a write would not begin with its object.
     cluster.get(PODS).await.ok();
     cluster
 }
@@ -99,14 +99,14 @@ async fn each_write_is_answered_in_the_accepted_encoding() {
         let event = json!({"metadata": {"name": "a"}, "involvedObject": {"namespace": "default"}, "count": 1});
 
         let dry_runs = exchanges().map(|(method, path, body)| (method, format!("{path}?dryRun=All"), body));
-        let fast_paths = [
+        let frequent = [
             exchanges()[0].clone(),
             (Method::PATCH, format!("{PODS}/a/status"), json!({"status": {"phase": "Running"}})),
             (Method::PUT, format!("{LEASES}/a"), renewal),
             (Method::POST, format!("{NAMESPACE}/events"), event),
             (Method::DELETE, format!("{LEASES}/a"), json!({})),
         ];
-        for (method, path, body) in dry_runs.into_iter().chain(fast_paths) {
+        for (method, path, body) in dry_runs.into_iter().chain(frequent) {
             let reply = write(&cluster, &method, &path, body.to_string(), accept).await;
             assert!(reply.code.is_success(), "{path}: {:?}", reply.text);
             assert_eq!(reply.headers["content-type"], accept, "{path}");

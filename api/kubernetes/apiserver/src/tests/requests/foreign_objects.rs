@@ -12,7 +12,7 @@ struct Case {
     hex: Option<String>,
     #[serde(default)]
     outdated: bool,
-    fields: serde_json::Map<String, Value>,
+    fields: kelson_tree::Map,
 }
 
 #[tokio::test]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_generic::authentication::VerifyingKey;
+use kelson_tree::{Value, json};
 use kelson_wire::kube::{Body, full};
-use serde_json::{Value, json};
 
 use crate::auth::AuthenticationConfig;
 use crate::status::response_with;
@@ -33,7 +33,7 @@ impl Discovery {
         let mut webkeys = Vec::new();
         for VerifyingKey { id, key, .. } in keys.iter().filter(|key| key.is_published) {
             algorithms.push(key.algorithm());
-            webkeys.push(key.to_jwk(id));
+            webkeys.push(key.to_jwk(id).into());
         }
         algorithms.sort_unstable();
         algorithms.dedup();

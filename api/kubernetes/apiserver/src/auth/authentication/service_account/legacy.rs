@@ -3,11 +3,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kelson_objects::core::{Secret, ServiceAccount};
-use kelson_objects::{Object, json_view};
+use kelson_objects::json_view;
+use kelson_objects::tree::Object;
+use kelson_objects::tree::core::{Secret, ServiceAccount};
+use kelson_tree::Value;
 use kelson_wire::clock;
 use kelson_wire::kube::timestamp;
-use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 use super::claims::TokenClaims;

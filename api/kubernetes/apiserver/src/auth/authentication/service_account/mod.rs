@@ -229,7 +229,7 @@ impl ServiceAccountTokens {
         let own = self.own.read();
         let signer = own.signer.as_ref().ok_or("there is no signing key")?;
         claims.iss = self.issuers.first().cloned().unwrap_or_default();
-        let header = serde_json::json!({"alg": signer.key.public().algorithm(), "kid": signer.id});
+        let header = kelson_tree::json!({"alg": signer.key.public().algorithm(), "kid": signer.id});
         let claims = serde_json::to_string(&claims).map_err(|error| error.to_string())?;
         jws::sign_token(&signer.key, &header.to_string(), &claims).map_err(|error| error.to_string())
     }

@@ -28,6 +28,7 @@ use crate::view::Pod;
 /// Minimum time between two runs for one quota, so that many deletions cause few counts.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Time between the charge for a new object and its creation. Objects are counted after it, so that none is missed.
+/// Kelson's API server also delays the read of a quota until the creations that it has charged itself have ended.
 const SETTLE: Duration = Duration::from_millis(50);
 
 /// A ResourceQuota, in the part that selects the objects it counts.

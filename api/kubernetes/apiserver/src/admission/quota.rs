@@ -84,6 +84,8 @@ pub async fn charge(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()
         return Ok(());
     }
     for (current, used) in charges {
+        let request = attributes.request;
+        request.notes.quota_charge.get_or_init(|| request.admission.open_charges.open(&attributes.namespace));
         store(attributes, object, current, used).await?;
     }
     Ok(())

@@ -8,6 +8,8 @@ use crate::request::ApiRequest;
 use crate::request::query::resource_version;
 use crate::status::{Answer, StatusError};
 
+const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
+
 /// `GET` of an object: from the store, or with a resource version from the cache.
 pub async fn get(request: &ApiRequest<'_>) -> Answer {
     let target = &request.target;
@@ -27,6 +29,10 @@ pub async fn get(request: &ApiRequest<'_>) -> Answer {
         Ok(got) => got.object.ok_or_else(missing)?,
         Err(error) => return Err(corrupt_object::failed_get(request, error).await),
     };
+    // The quota controller counts next, and must find each object that this version is charged for.
+    if target.resource().is("", "resourcequotas") && (request.internal || request.user.name == CONTROLLER_MANAGER) {
+        Box::pin(request.admission.open_charges.closed(&target.namespace)).await;
+    }
     let entry = Entry::new(target.resource(), &object).ok_or_else(|| corrupt_object::undecodable(request, &object))?;
     encode::entry(request, StatusCode::OK, &entry)
 }

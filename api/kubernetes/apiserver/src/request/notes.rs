@@ -1,10 +1,12 @@
 //! What a request reports beside its response: warnings for the client, and annotations for the audit log.
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 
 use http::{HeaderMap, HeaderValue, header};
 use parking_lot::Mutex;
 use serde::de::IgnoredAny;
+use tokio_util::sync::DropGuard;
 
 /// Characters of all warnings of a response. Beyond them each warning is cut.
 const MAX_TOTAL: usize = 4 * 1024;
@@ -31,6 +33,8 @@ pub struct Notes {
     pub(crate) has_empty_init_resources: AtomicBool,
     /// Whether the request needs a conversion webhook that is skipped, because its pods are simulated.
     pub(crate) skips_conversion: AtomicBool,
+    /// Keeps a charge to a quota open until the request ends.
+    pub(crate) quota_charge: OnceLock<DropGuard>,
 }
 
 impl Notes {

@@ -3,6 +3,7 @@
 mod derived;
 pub mod limit_ranges;
 pub mod manifests;
+mod open_charges;
 pub mod priority_classes;
 mod quota_locks;
 
@@ -21,6 +22,7 @@ use crate::cluster::ClusterState;
 use derived::Derived;
 use limit_ranges::LimitRanges;
 use manifests::StaticManifests;
+use open_charges::OpenCharges;
 use priority_classes::PriorityClasses;
 use quota_locks::QuotaLocks;
 
@@ -36,6 +38,7 @@ pub struct AdmissionState {
     pub(super) priority_classes: Derived<PriorityClasses>,
     pub(super) limit_ranges: Derived<LimitRanges>,
     pub(super) quota_locks: QuotaLocks,
+    pub(crate) open_charges: OpenCharges,
     pub(super) hooks: Derived<CompiledHooks>,
     pub manifests: Arc<StaticManifests>,
     pub metrics: AdmissionMetrics,
@@ -61,6 +64,7 @@ impl AdmissionState {
             priority_classes: Derived::default(),
             limit_ranges: Derived::default(),
             quota_locks: QuotaLocks::default(),
+            open_charges: OpenCharges::default(),
             hooks: Derived::default(),
             metrics: AdmissionMetrics::default(),
             manifests: Arc::new(StaticManifests::load(folders)?),

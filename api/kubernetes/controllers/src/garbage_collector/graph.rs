@@ -346,6 +346,12 @@ impl Graph {
         GcAction::DeleteDependents(blocking.into_iter().filter(idle).collect())
     }
 
+    /// Whether an owner of the object is in a foreground deletion that the object does not block.
+    pub(super) fn is_not_awaited(&self, object: &Object) -> bool {
+        let mut unblocked = object.owners.0.iter().filter(|owner| owner.block_owner_deletion != Some(true));
+        unblocked.any(|owner| self.get(&owner.uid).is_some_and(Object::awaits_dependents))
+    }
+
     pub(super) fn dependents_of(&self, uid: &str) -> Vec<Uid> {
         self.dependents.get(uid).into_iter().flatten().cloned().collect()
     }
@@ -455,6 +461,19 @@ mod tests {
         assert_eq!(decide(&graph, "top"), GcAction::RemoveFinalizer);
         assert!(matches!(decide(&graph, "leaf"), GcAction::LookUp(_)), "its owner may still exist");
         assert_eq!(uids(&graph.with_unknown_owners()), ["leaf"]);
+    }
+
+    #[test]
+    fn only_a_dependent_that_blocks_is_awaited() {
+        let mut graph = Graph::default();
+        put(&mut graph, "owner", &[]);
+        put(&mut graph, "blocking", &["owner"]);
+        let loose = OwnerReference { block_owner_deletion: None, ..owned(&["owner"]).0[0].clone() };
+        graph.update(&Gvr::PODS, &meta("loose", false, ""), &Arc::new(Owners(vec![loose])));
+        let left = |graph: &Graph| ["blocking", "loose"].map(|uid| graph.is_not_awaited(&graph.objects[uid]));
+        assert_eq!(left(&graph), [false, false]);
+        graph.update(&Gvr::PODS, &meta("owner", true, FOREGROUND), &owned(&[]));
+        assert_eq!(left(&graph), [false, true]);
     }
 
     #[test]

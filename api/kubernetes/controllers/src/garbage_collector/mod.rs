@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kelson_objects::apiextensions::CustomResourceDefinition;
+use kelson_wire::clock;
 use kelson_wire::kube::informer::Informer;
 use kelson_wire::kube::meta::OwnerReference;
 use kelson_wire::kube::work_queue::{Key, WorkQueue};
@@ -33,6 +34,8 @@ use versions::ServedVersions;
 
 /// Attempts of a guarded write before the queue's backoff applies.
 const ATTEMPTS: usize = 3;
+/// Time in which an owner that nothing blocks usually loses its foreground finalizer.
+const RELEASE_TIME: Duration = Duration::from_millis(100);
 /// Objects per page of a list request.
 const PAGE: usize = 500;
 /// Number of deleted CustomResourceDefinitions that are remembered.
@@ -201,7 +204,14 @@ impl GarbageCollector {
                     if unblock {
                         self.unblock(uid, &object).await?;
                     }
-                    return self.delete(uid, &object, policy).await;
+                    let deleted = self.delete(uid, &object, policy).await;
+                    let is_left_behind = deleted.is_err() && self.graph.lock().is_not_awaited(&object);
+                    if is_left_behind {
+                        // In Kubernetes the owner nearly always stops waiting before the retry, which then keeps the
+                        // object if another finalizer holds that owner.
+                        clock::sleep_until("garbage collector", clock::Instant::now() + RELEASE_TIME).await;
+                    }
+                    return deleted;
                 }
                 GcAction::DeleteDependents(dependents) => {
                     dependents.into_iter().for_each(|dependent| self.queue.add(dependent));

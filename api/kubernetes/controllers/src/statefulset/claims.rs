@@ -61,6 +61,14 @@ pub(super) fn can_wait(claim: &ObjectMeta, owner: Option<&OwnerReference>) -> bo
     owner.is_some() && claim.owner_references.iter().all(|owner| owner.kind != "Pod")
 }
 
+/// Whether another controller of a claim keeps the retention policy from deleting it.
+pub(super) fn has_conflicting_controller(set: &StatefulSet, claim: &ObjectMeta, pod: &str) -> bool {
+    let policy = &set.spec.persistent_volume_claim_retention_policy;
+    let own = [(Gvr::STATEFUL_SETS.kind, &*set.metadata.name), ("Pod", pod)];
+    (policy.when_deleted == "Delete" || policy.when_scaled == "Delete")
+        && claim.controller().is_some_and(|owner| !own.contains(&(owner.kind.as_str(), owner.name.as_str())))
+}
+
 /// Returns the owner references of a claim after a change. `None` if they are correct, or belong to an earlier object
 /// of the same name. A claim with another controller is left to that one.
 pub(super) fn new_owners(

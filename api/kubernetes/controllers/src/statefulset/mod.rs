@@ -340,7 +340,25 @@ impl StatefulSets {
             self.context.api(&Gvr::VOLUME_CLAIMS).patch(found, &patch).await?;
             is_updated = true;
         }
+        if is_updated {
+            self.warn_of_controllers(set, &pod.name, ordinal);
+        }
         Ok(is_updated)
+    }
+
+    /// Records an Event for each claim of a pod that the retention policy cannot delete.
+    fn warn_of_controllers(&self, set: &StatefulSet, pod: &str, ordinal: i64) {
+        for (_, claim) in claims::claims(set, ordinal) {
+            let name = claim.metadata().name();
+            let found = self.context.volume_claims.get(&join(&set.metadata.namespace, name));
+            if found.is_some_and(|found| claims::has_conflicting_controller(set, &found.metadata, pod)) {
+                let message = format!(
+                    "PersistentVolumeClaim {name} has another controller among its owners, so the retention policy is \
+                     ignored for this claim"
+                );
+                self.events.warning(&Gvr::STATEFUL_SETS, &set.metadata, "ConflictingController", &message);
+            }
+        }
     }
 
     async fn create(&self, set: &StatefulSet, revisions: &Revisions, new: NewPod) -> Result<(), Error> {
@@ -366,6 +384,7 @@ impl StatefulSets {
             }
             Ok(()) => {}
         }
+        self.warn_of_controllers(set, &name, new.ordinal);
         let message = format!("Create Pod {name} in StatefulSet {} successful", meta.name);
         self.events.normal(&Gvr::STATEFUL_SETS, meta, "SuccessfulCreate", &message);
         Ok(())

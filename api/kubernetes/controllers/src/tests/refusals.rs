@@ -343,3 +343,23 @@ async fn a_new_claim_gets_its_owner_by_an_update_that_can_be_refused() {
         .until(&Gvr::VOLUME_CLAIMS, "data-web-0", |claim| claim["metadata"]["ownerReferences"][0]["name"] == "web")
         .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_claim_with_another_controller_is_reported_and_left_to_it() {
+    let (cluster, _) = refusing_cluster().await;
+    let other = cluster.create(&Gvr::CONFIG_MAPS, json!({"metadata": {"name": "other"}})).await;
+    let owners = json!([
+        {"apiVersion": "v1", "kind": "ConfigMap", "name": "other", "uid": other["metadata"]["uid"], "controller": true},
+    ]);
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let claim = json!({"metadata": {"name": "data-web-0", "ownerReferences": owners}, "spec": spec});
+    cluster.create(&Gvr::VOLUME_CLAIMS, claim).await;
+    // The controllers have the claim once one of them has reported on it.
+    event(&cluster, "PersistentVolumeClaim", "FailedBinding", 1).await;
+    let mut set = deployment(1);
+    set["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data"}, "spec": spec}]);
+    set["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": "Delete"});
+    cluster.create(&Gvr::STATEFUL_SETS, set).await;
+    assert!(event(&cluster, "StatefulSet", "ConflictingController", 1).await.contains("data-web-0"));
+    assert_eq!(cluster.list(&Gvr::VOLUME_CLAIMS).await[0]["metadata"]["ownerReferences"], owners);
+}

@@ -10,11 +10,11 @@ const DOUBTFUL_DISTINCT: usize = 44;
 const FEATURES: usize = 64;
 /// A sketch covers this many bytes at each end of a value.
 const END_BYTES: usize = 32 << 10;
-/// About this many substrings compete for the features. The others are skipped after one comparison.
-const COMPETING: usize = 768;
 const SUBSTRING: usize = size_of::<u64>();
-/// Substrings that are filtered at once.
-const CHUNK: usize = 256;
+/// Positions that are searched for anchors at once.
+const BLOCK: usize = u64::BITS as usize;
+/// The lowest bit of each byte of a word.
+const ONES: u64 = u64::from_le_bytes([1; 8]);
 const MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 const ABSENT: u32 = u32::MAX;
 
@@ -35,30 +35,43 @@ pub(super) fn looks_random(bytes: &[u8]) -> bool {
     first >= RANDOM_DISTINCT || first >= DOUBTFUL_DISTINCT && distinct(stride / 2) >= RANDOM_DISTINCT
 }
 
-/// A MinHash of the substrings of eight bytes: the smallest hash in each of [`FEATURES`] classes.
+fn word_at(bytes: &[u8; BLOCK + SUBSTRING], at: usize) -> u64 {
+    bytes[at..].first_chunk().map_or(0, |word| u64::from_le_bytes(*word))
+}
+
+/// The *anchors* of a block: about one position in 32, chosen by the three bytes from there on. So equal text has
+/// them at the same places wherever it stands. Bit `8 * byte + word` is for the position `8 * word + byte`.
+fn anchors(block: &[u8; BLOCK + SUBSTRING]) -> u64 {
+    let mut found = 0;
+    for word in 0..BLOCK / 8 {
+        let [first, second, third] = [0, 1, 2].map(|next| word_at(block, 8 * word + next));
+        let mixed = (first ^ (second >> 1) ^ (third >> 2)) & (ONES * 0x1f);
+        // The sum sets the highest bit of each byte that is not zero.
+        found |= ((!(mixed + ONES * 0x7f) >> 7) & ONES) << word;
+    }
+    found
+}
+
+/// A MinHash of the eight bytes at each anchor: the smallest hash in each of [`FEATURES`] classes.
 pub(super) struct Sketch([u32; FEATURES]);
 
 impl Sketch {
     pub fn of(value: &[u8]) -> Sketch {
         let (front, rest) = value.split_at(value.len().min(END_BYTES));
         let back = &rest[rest.len().saturating_sub(END_BYTES)..];
-        let cutoff = u64::MAX / ((front.len() + back.len()) / COMPETING).max(1) as u64;
         let mut features = [ABSENT; FEATURES];
-        let mut competing = [0; CHUNK];
-        for part in [front, back] {
-            for start in (0..part.len()).step_by(CHUNK) {
-                // Without a branch, which the processor would mispredict for each competing substring.
-                let mut count = 0;
-                for substring in part[start..part.len().min(start + CHUNK + SUBSTRING - 1)].array_windows() {
-                    let hash = u64::from_le_bytes(*substring).wrapping_mul(MULTIPLIER);
-                    competing[count % CHUNK] = hash;
-                    count += usize::from(hash < cutoff);
-                }
-                for hash in &competing[..count] {
+        for mut part in [front, back] {
+            while let Some(block) = part.first_chunk() {
+                let mut found = anchors(block);
+                while found != 0 {
+                    let bit = found.trailing_zeros() as usize;
+                    let hash = word_at(block, 8 * (bit % 8) + bit / 8).wrapping_mul(MULTIPLIER);
                     let feature = (hash >> 32) as u32;
                     let smallest = &mut features[feature as usize % FEATURES];
                     *smallest = feature.min(*smallest);
+                    found &= found - 1;
                 }
+                part = &part[BLOCK..];
             }
         }
         Sketch(features)

@@ -105,6 +105,22 @@ fn groups_that_are_written_in_turn_are_each_stored_once() {
 }
 
 #[test]
+fn a_sketch_depends_on_the_content_and_not_on_its_position() {
+    let hexadecimal =
+        |seed| random(seed, 4000).iter().map(|byte| b"0123456789abcdef"[usize::from(byte % 16)]).collect();
+    let decimal = |seed| random(seed, 4000).iter().map(|byte| b'0' + byte % 10).collect();
+    let kinds: [fn(u64) -> Vec<u8>; 3] = [|seed| text(seed, 4000), hexadecimal, decimal];
+    for kind in kinds {
+        let sketch = sketch::Sketch::of(&kind(1));
+        assert!(sketch.similarity(&sketch::Sketch::of(&kind(2))) < 4);
+        for shift in 0..70 {
+            let moved = sketch::Sketch::of(&[text(3, shift), kind(1)].concat());
+            assert!(sketch.similarity(&moved) > 40, "{shift}: {}", sketch.similarity(&moved));
+        }
+    }
+}
+
+#[test]
 fn values_that_drift_get_a_new_dictionary() {
     let mut file = File::default();
     file.append(Compression::DEFAULT, &document(1, 0, 20_000));

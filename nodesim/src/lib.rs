@@ -31,6 +31,7 @@ mod logs;
 mod node;
 mod plan;
 mod pod;
+mod pod_decoding;
 mod pod_update;
 mod shell;
 mod simulation;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
 use crate::status_digest::StatusDigest;
-use crate::view;
+use crate::{pod_decoding, view};
 
 /// Number of entries at which [`DECODED`] is emptied. Each pod is then decoded once more.
 const MAX_DECODED: usize = 400_000;
@@ -62,7 +62,7 @@ impl Keyed for PodUpdate {
         let content = if is_known {
             PodContent::Text { text: text.into(), node: pod.node_name.into(), digest, status_digest }
         } else {
-            let pod = view::Pod { digest: Some(digest), status_digest, ..serde_json::from_str(text)? };
+            let pod = view::Pod { digest: Some(digest), status_digest, ..pod_decoding::decode(text)? };
             let mut decoded = DECODED.lock();
             if decoded.len() >= MAX_DECODED {
                 decoded.clear();

@@ -17,7 +17,7 @@ use crate::pod::{Phase, Pod, StepContext};
 use crate::pod_update::{PodContent, PodUpdate};
 use crate::sources::SourceKind;
 use crate::status_digest::StatusDigest;
-use crate::view;
+use crate::{pod_decoding, view};
 
 impl Agents {
     /// Applies an event of the watch.
@@ -42,7 +42,7 @@ impl Agents {
             pod.generation = generation;
             return self.sync_observed(slot, now, meta, status_digest);
         }
-        match serde_json::from_str::<Box<view::Pod>>(&text) {
+        match pod_decoding::decode(&text).map(Box::new) {
             Ok(mut pod) => {
                 pod.digest = Some(digest);
                 pod.status_digest = status_digest;

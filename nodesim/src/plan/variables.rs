@@ -1,9 +1,11 @@
 //! Compiled environment variables of a container, and fields of the downward API.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use kelson_wire::kube::{ObjectKey, ObjectMeta};
+use rustc_hash::FxBuildHasher;
 
 use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 use crate::view;
@@ -83,12 +85,20 @@ pub(crate) struct EnvFrom {
 }
 
 /// Compiled environment of a container.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EnvPlan {
+    /// Hash of the other fields. The plan of each new pod is looked up, and its variables are most of it.
+    digest: u64,
     pub variables: Arc<[(Box<str>, EnvValue)]>,
     pub from: Box<[EnvFrom]>,
     /// ConfigMaps and Secrets that the container needs at its start.
     objects: Box<[(SourceKind, Box<str>)]>,
+}
+
+impl Hash for EnvPlan {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.digest.hash(state);
+    }
 }
 
 /// Objects of [`EnvPlan::objects`] at the start of a container. Later changes have no effect on its variables.
@@ -144,8 +154,9 @@ impl EnvPlan {
             };
             (variable.name.as_str().into(), value)
         };
-        let variables = container.env.list().iter().map(variable).collect();
-        EnvPlan { variables, from: from.into(), objects: objects.into() }
+        let variables: Arc<[_]> = container.env.list().iter().map(variable).collect();
+        let digest = FxBuildHasher.hash_one((&variables, &from, &objects));
+        EnvPlan { digest, variables, from: from.into(), objects: objects.into() }
     }
 
     /// Returns the objects that the container needs. `None` if it needs none.

@@ -178,9 +178,9 @@ impl Cache {
         Cache {
             prefix: resource.prefix("").into(),
             store_prefix,
+            dictionaries: Mutex::new(Dictionaries::of(&resource)),
             resource,
             state: RwLock::default(),
-            dictionaries: Mutex::default(),
             revision: watch::Sender::new(0),
             last_change: watch::Sender::new(0),
             changes: AtomicU64::new(0),

@@ -13,6 +13,7 @@ use lz4_flex::block::{compress_with_dict, decompress_into_with_dict};
 use rustc_hash::{FxHashMap, FxHasher};
 
 use super::delta::{self, QuoteIndex};
+use crate::registry::Resource;
 
 /// Bytes of a text at most for which LZ4 is tried. A match can be 64 KiB back, so all of the dictionary is in reach.
 const MAX_LZ4_TEXT: usize = 32 << 10;
@@ -64,6 +65,7 @@ pub struct Dictionaries {
     newest: Option<(Bytes, Arc<QuoteIndex>)>,
     /// Of the texts that became dictionaries since `by_prefix` was empty.
     bytes: usize,
+    is_off: bool,
 }
 
 struct Dictionary {
@@ -91,9 +93,17 @@ impl Dictionary {
 }
 
 impl Dictionaries {
+    /// A dictionary outlives its object, so Secrets get none and stay as they are.
+    pub fn of(resource: &Resource) -> Dictionaries {
+        Dictionaries { is_off: resource.is("", "secrets"), ..Dictionaries::default() }
+    }
+
     /// Compresses the text of the object with this key. `None` if the text became a dictionary, or would not
     /// become half as long, as most likely if those before it did not.
     pub fn pack(&mut self, key: &[u8], text: &Bytes) -> Option<Packed> {
+        if self.is_off {
+            return None;
+        }
         let end = memchr::memrchr2(b'-', b'/', key).unwrap_or(0);
         let mut hasher = FxHasher::default();
         key[..end].hash(&mut hasher);
@@ -202,6 +212,16 @@ mod tests {
         let same = text();
         assert!((0..(MIN_USES + 2) * SAMPLE).any(|_| pack(&same)));
         assert!((0..100).all(|_| pack(&same)));
+    }
+
+    #[test]
+    fn no_dictionary_keeps_the_text_of_a_secret() {
+        for (resource, is_kept) in [("secrets", false), ("configmaps", true)] {
+            let mut dictionaries = Dictionaries::of(&crate::registry::find("", resource));
+            let text = Bytes::from(r#"{"data":{"password":"c2VjcmV0"}}"#.repeat(10));
+            let is_packed = (0..3).any(|_| dictionaries.pack(b"/registry/any/a/b", &text).is_some());
+            assert_eq!((is_packed, !text.is_unique()), (is_kept, is_kept), "{resource}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kelson_common::json::{Cursor, Retention};
 use kelson_schema::features::drop_disabled_fields;
 use kelson_wire::kube::Body;
 use kelson_wire::store::Written;
@@ -224,9 +225,22 @@ fn members_of(object: &str, names: &[&str]) -> Option<Value> {
     if !names.is_empty() {
         for (key, range) in json_scan::members(object.as_bytes(), 0) {
             if let Some(name) = names.iter().find(|name| name.as_bytes() == key) {
-                members.insert((*name).to_owned(), serde_json::from_str(object.get(range)?).ok()?);
+                let text = object.get(range)?;
+                let short = matches!(*name, "containers" | "initContainers").then(|| without_programs(text)).flatten();
+                members.insert((*name).to_owned(), serde_json::from_str(short.as_deref().unwrap_or(text)).ok()?);
             }
         }
     }
     Some(Value::Object(members))
+}
+
+/// A list of containers without their largest members, on which no rule of a status depends.
+fn without_programs(containers: &str) -> Option<String> {
+    let retention = |key: &str| match key {
+        "args" | "command" | "env" | "livenessProbe" | "readinessProbe" | "startupProbe" => Retention::Omit,
+        _ => Retention::Keep,
+    };
+    let mut cursor = Cursor::new(containers);
+    cursor.elements(|cursor| cursor.members(|key, cursor| cursor.skip(retention(key))).map(|()| Retention::Keep))?;
+    Some(cursor.into_kept())
 }

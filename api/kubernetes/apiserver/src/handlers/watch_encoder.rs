@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::encode::{Rows, append_metadata};
 use super::node_view;
 use super::nulls::Nulls;
-use crate::cache::{Entry, Event, EventKind, FRAME};
+use crate::cache::{Entry, Event, EventKind};
 use crate::protobuf;
 use crate::registry::{ObjectType, Served};
 use crate::request::ApiRequest;
@@ -18,8 +18,9 @@ use crate::request::negotiation::{Encoding, Form};
 use crate::request::selector::Selector;
 use crate::status::{ApiResult, StatusError};
 
-/// Most bytes that are reserved for a frame before its events are known.
-const RESERVED: usize = 64 << 10;
+/// Most bytes of a frame with several events. A larger one would leave the processor's cache before it is read, and the
+/// allocator would take fresh pages for it.
+const MAX_CHUNK: usize = 64 << 10;
 
 /// An event whose object is no cached one.
 fn event(encoding: Encoding, kind: &str, object: &Value) -> Bytes {
@@ -106,11 +107,14 @@ impl EventEncoder {
         Ok(entries)
     }
 
-    /// Takes changes until a [`FRAME`] is full, and returns what this watcher gets to see of them; empty if that is
+    /// Takes about [`MAX_CHUNK`] bytes of changes, and returns what this watcher gets to see of them; empty if that is
     /// nothing.
     pub fn encode(&mut self, events: &mut vec::IntoIter<Arc<Event>>) -> ApiResult<Bytes> {
         let mut chunk = Vec::new();
-        while chunk.len() < FRAME
+        while events
+            .as_slice()
+            .first()
+            .is_some_and(|next| chunk.is_empty() || chunk.len() + next.entry.size() <= MAX_CHUNK)
             && let Some(event) = events.next()
         {
             let Some((kind, left)) = self.seen_as(&event)? else { continue };
@@ -125,7 +129,7 @@ impl EventEncoder {
                 {
                     return Ok(entry.line(kind));
                 }
-                chunk.reserve((entry.size() * remaining).min(RESERVED));
+                chunk.reserve((entry.size() * remaining).min(MAX_CHUNK).max(entry.size()));
             }
             self.append(kind, entry, &mut chunk)?;
         }

@@ -16,9 +16,8 @@ pub(crate) mod variables;
 pub(crate) mod volumes;
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::sync::Arc;
-
-use rustc_hash::FxHashSet;
 
 use crate::Millis;
 use crate::config::Timings;
@@ -370,7 +369,8 @@ fn hook_plan(hook: &view::Hook, timings: &Timings) -> HookPlan {
 /// Table of plans in use.
 #[derive(Default)]
 pub(crate) struct Plans {
-    plans: FxHashSet<Arc<Plan>>,
+    /// With a random key, because users could make their specs collide.
+    plans: HashSet<Arc<Plan>>,
 }
 
 impl Plans {

@@ -1,11 +1,10 @@
 //! Compiled environment variables of a container, and fields of the downward API.
 
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, Hash, Hasher};
-use std::sync::Arc;
+use std::hash::{BuildHasher, Hash, Hasher, RandomState};
+use std::sync::{Arc, LazyLock};
 
 use kelson_wire::kube::{ObjectKey, ObjectMeta};
-use rustc_hash::FxBuildHasher;
 
 use crate::sources::{Found, Source, SourceError, SourceKind, Sources};
 use crate::view;
@@ -155,7 +154,8 @@ impl EnvPlan {
             (variable.name.as_str().into(), value)
         };
         let variables: Arc<[_]> = container.env.list().iter().map(variable).collect();
-        let digest = FxBuildHasher.hash_one((&variables, &from, &objects));
+        static KEY: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+        let digest = KEY.hash_one((&variables, &from, &objects));
         EnvPlan { digest, variables, from: from.into(), objects: objects.into() }
     }
 

@@ -2,11 +2,11 @@
 //! owners.
 
 use std::borrow::Borrow;
+use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rustc_hash::FxHashSet;
 
 /// Minimum number of values before unused ones are removed.
 const SWEEP_FLOOR: usize = 1024;
@@ -18,7 +18,8 @@ pub struct Interner<T: ?Sized> {
 }
 
 struct State<T: ?Sized> {
-    values: FxHashSet<Arc<T>>,
+    /// With a random key, because users choose the values and could make them collide.
+    values: HashSet<Arc<T>>,
     sweep_at: usize,
 }
 
@@ -31,7 +32,7 @@ impl<T: Hash + Eq + ?Sized> Default for Interner<T> {
 impl<T: Hash + Eq + ?Sized> Interner<T> {
     /// Creates an empty set.
     pub fn new() -> Interner<T> {
-        Interner { state: Mutex::new(State { values: FxHashSet::default(), sweep_at: SWEEP_FLOOR }) }
+        Interner { state: Mutex::new(State { values: HashSet::new(), sweep_at: SWEEP_FLOOR }) }
     }
 
     /// Returns the shared copy of a value.
@@ -43,6 +44,8 @@ impl<T: Hash + Eq + ?Sized> Interner<T> {
         if state.values.len() >= state.sweep_at {
             state.values.retain(|value| Arc::strong_count(value) > 1);
             state.sweep_at = (2 * state.values.len()).max(SWEEP_FLOOR);
+            let capacity = state.sweep_at;
+            state.values.shrink_to(capacity);
         }
         let shared: Arc<T> = value.into();
         state.values.insert(shared.clone());

@@ -1,6 +1,7 @@
 // Command flood sends one request again and again, and prints how many responses had each status, as JSON.
 // Without -rate, a few workers each wait for their response, which measures what the server can handle.
-// With -rate, requests start on time whatever the server does.
+// With -rate, requests start on time whatever the server does. Each {unique} in the body becomes a word that is new for
+// each request.
 package main
 
 import (
@@ -8,13 +9,16 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"log"
+	"math/rand/v2"
 	"net/http"
 	"os"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -28,6 +32,7 @@ var (
 	body     = flag.String("body", "", "JSON to send with POST; without it the method is GET")
 	token    = flag.String("token", "", "bearer token")
 	rate     = flag.Float64("rate", 0, "requests per second")
+	limit    = flag.Int64("limit", 0, "number of requests after which the workers stop")
 	duration = flag.Duration("duration", time.Second, "time after which all requests are cancelled")
 )
 
@@ -37,7 +42,8 @@ func send(ctx context.Context, client *http.Client) string {
 	if *body != "" {
 		method = http.MethodPost
 	}
-	request, err := http.NewRequestWithContext(ctx, method, *url, strings.NewReader(*body))
+	content := strings.ReplaceAll(*body, "{unique}", fmt.Sprintf("%016x", rand.Uint64()))
+	request, err := http.NewRequestWithContext(ctx, method, *url, strings.NewReader(content))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -68,6 +74,7 @@ func main() {
 	var (
 		lock    sync.Mutex
 		running sync.WaitGroup
+		begun   atomic.Int64
 		counts  = map[string]int{}
 	)
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
@@ -80,7 +87,7 @@ func main() {
 	}
 	for index := 0; *rate == 0 && index < workers; index++ {
 		running.Go(func() {
-			for ctx.Err() == nil {
+			for ctx.Err() == nil && (*limit == 0 || begun.Add(1) <= *limit) {
 				count(index)
 			}
 		})

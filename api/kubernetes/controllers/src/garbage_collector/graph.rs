@@ -34,6 +34,10 @@ pub(super) struct Object {
     orphan: bool,
     /// Whether it waits for its dependents, or has done so.
     has_awaited: bool,
+    /// Whether it was not checked since an owner began its foreground deletion. That owner waits for the check even if
+    /// it is not blocked, as it nearly always does in Kubernetes: afterwards the deletion would not be in the
+    /// foreground.
+    is_unexamined: bool,
 }
 
 impl Object {
@@ -138,6 +142,7 @@ impl Graph {
                     foreground,
                     orphan,
                     has_awaited: deleting && foreground,
+                    is_unexamined: false,
                 };
                 self.objects.insert(uid.clone(), object);
                 None
@@ -148,7 +153,10 @@ impl Graph {
         let was = |state: fn(&Object) -> bool| before.as_ref().is_some_and(state);
         if deleting && foreground && !was(Object::awaits_dependents) {
             work.push(uid.clone());
-            work.extend(self.dependents.get(uid).into_iter().flatten().cloned());
+            for dependent in self.dependents.get(uid).into_iter().flatten() {
+                self.objects.get_mut(dependent).into_iter().for_each(|object| object.is_unexamined = true);
+                work.push(dependent.clone());
+            }
             // Owners that wait for this object keep waiting, because its own dependents are deleted first.
         }
         if deleting && orphan && !was(Object::orphans_dependents) {
@@ -172,6 +180,9 @@ impl Graph {
             let kept = after.0.iter().find(|owner| owner.uid == gone.uid);
             if kept.is_none() {
                 self.unlink(&gone.uid, uid);
+                if self.is_unexamined(uid) && gone.block_owner_deletion != Some(true) {
+                    self.wake_waiting(&gone.uid, work);
+                }
             }
             let blocked = gone.block_owner_deletion == Some(true);
             let blocks = kept.is_some_and(|owner| owner.block_owner_deletion == Some(true));
@@ -339,7 +350,8 @@ impl Graph {
             })
         };
         let blocking: Vec<Uid> = self.dependents_of(uid).into_iter().filter(blocks).collect();
-        if blocking.is_empty() {
+        let mut dependents = self.dependents.get(uid).into_iter().flatten();
+        if blocking.is_empty() && !dependents.any(|dependent| self.is_unexamined(dependent)) {
             return GcAction::RemoveFinalizer;
         }
         let idle = |uid: &Uid| self.objects.get(uid).is_some_and(|object| !object.deleting);
@@ -347,9 +359,25 @@ impl Graph {
     }
 
     /// Whether an owner of the object is in a foreground deletion that the object does not block.
-    pub(super) fn is_not_awaited(&self, object: &Object) -> bool {
-        let mut unblocked = object.owners.0.iter().filter(|owner| owner.block_owner_deletion != Some(true));
+    pub(super) fn is_not_awaited(&self, uid: &str) -> bool {
+        let owners = self.get(uid).into_iter().flat_map(|object| &object.owners.0);
+        let mut unblocked = owners.filter(|owner| owner.block_owner_deletion != Some(true));
         unblocked.any(|owner| self.get(&owner.uid).is_some_and(Object::awaits_dependents))
+    }
+
+    /// Whether the object was not checked since an owner began its foreground deletion.
+    pub(super) fn is_unexamined(&self, uid: &str) -> bool {
+        self.get(uid).is_some_and(|object| object.is_unexamined)
+    }
+
+    /// Records such a check, whatever its outcome. Returns the uids of the owners that wait.
+    pub(super) fn mark_examined(&mut self, uid: &str) -> Vec<Uid> {
+        let mut work = Vec::new();
+        let Some(object) = self.objects.get_mut(uid) else { return work };
+        object.is_unexamined = false;
+        let owners = object.owners.clone();
+        owners.0.iter().for_each(|owner| self.wake_waiting(&owner.uid, &mut work));
+        work
     }
 
     pub(super) fn dependents_of(&self, uid: &str) -> Vec<Uid> {
@@ -470,10 +498,29 @@ mod tests {
         put(&mut graph, "blocking", &["owner"]);
         let loose = OwnerReference { block_owner_deletion: None, ..owned(&["owner"]).0[0].clone() };
         graph.update(&Gvr::PODS, &meta("loose", false, ""), &Arc::new(Owners(vec![loose])));
-        let left = |graph: &Graph| ["blocking", "loose"].map(|uid| graph.is_not_awaited(&graph.objects[uid]));
+        let left = |graph: &Graph| ["blocking", "loose"].map(|uid| graph.is_not_awaited(uid));
         assert_eq!(left(&graph), [false, false]);
         graph.update(&Gvr::PODS, &meta("owner", true, FOREGROUND), &owned(&[]));
         assert_eq!(left(&graph), [false, true]);
+    }
+
+    #[test]
+    fn an_owner_waits_for_one_check_of_a_dependent_that_does_not_block_it() {
+        let ends: [fn(&mut Graph) -> Vec<Uid>; 3] = [
+            |graph| graph.mark_examined("loose"),
+            |graph| graph.remove(&"loose".into()),
+            |graph| put(graph, "loose", &[]),
+        ];
+        for end in ends {
+            let mut graph = Graph::default();
+            put(&mut graph, "owner", &[]);
+            let loose = OwnerReference { block_owner_deletion: None, ..owned(&["owner"]).0[0].clone() };
+            graph.update(&Gvr::PODS, &meta("loose", false, ""), &Arc::new(Owners(vec![loose])));
+            graph.update(&Gvr::PODS, &meta("owner", true, FOREGROUND), &owned(&[]));
+            assert_eq!(decide(&graph, "owner"), GcAction::DeleteDependents(vec![]));
+            assert_eq!(uids(&end(&mut graph)), ["owner"]);
+            assert_eq!(decide(&graph, "owner"), GcAction::RemoveFinalizer);
+        }
     }
 
     #[test]

@@ -171,6 +171,7 @@ impl GarbageCollector {
     async fn act(&self, uid: &str) -> Result<(), Error> {
         let mut present = FxHashSet::default();
         let mut unobserved = Vec::new();
+        let mut attempts = 0;
         loop {
             let (action, object) = {
                 let graph = self.graph.lock();
@@ -204,14 +205,12 @@ impl GarbageCollector {
                     if unblock {
                         self.unblock(uid, &object).await?;
                     }
-                    let deleted = self.delete(uid, &object, policy).await;
-                    let is_left_behind = deleted.is_err() && self.graph.lock().is_not_awaited(&object);
-                    if is_left_behind {
-                        // In Kubernetes the owner nearly always stops waiting before the retry, which then keeps the
-                        // object if another finalizer holds that owner.
-                        clock::sleep_until("garbage collector", clock::Instant::now() + RELEASE_TIME).await;
+                    attempts += 1;
+                    match self.delete(uid, &object, policy).await {
+                        // The graph has the present state now.
+                        Err(error) if error.is_stale() && attempts < ATTEMPTS => {}
+                        deleted => return deleted,
                     }
-                    return deleted;
                 }
                 GcAction::DeleteDependents(dependents) => {
                     dependents.into_iter().for_each(|dependent| self.queue.add(dependent));
@@ -436,7 +435,18 @@ queued!(GarbageCollector, "garbage collector");
 
 impl Controller for GarbageCollector {
     async fn sync(&self, key: &Key) -> Result<Option<Duration>, Error> {
-        self.act(key).await.map(|()| None)
+        let is_first = self.graph.lock().is_unexamined(key);
+        let outcome = self.act(key).await;
+        if is_first {
+            let work = self.graph.lock().mark_examined(key);
+            work.into_iter().for_each(|uid| self.queue.add(uid));
+        }
+        if outcome.is_err() && self.graph.lock().is_not_awaited(key) {
+            // In Kubernetes the owner nearly always stops waiting before the retry, which then keeps the object if
+            // another finalizer holds that owner.
+            clock::sleep_until("garbage collector", clock::Instant::now() + RELEASE_TIME).await;
+        }
+        outcome.map(|()| None)
     }
 }
 

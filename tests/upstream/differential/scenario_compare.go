@@ -274,6 +274,8 @@ func scenarioCircumstances(d difference, steps []string, seed uint64, expected, 
 	case podEndPattern.MatchString(strings.Join(steps, "")) &&
 		(lacksEarlyReplacement(d, expected, actual) || differsInUsage(d, expected[0].recounts)):
 		return " (a quota still counts a pod)"
+	case strings.Contains(d.signature, "Endpoint") && unreadyPodEndPattern.MatchString(strings.Join(steps, "")):
+		return " (an unready pod has ended)"
 	case strings.HasSuffix(d.reference, `. not found"`):
 		return " (not found)"
 	case pausedRecreatePattern.MatchString(strings.Join(steps, "")):
@@ -288,6 +290,7 @@ var (
 	usagePattern        = regexp.MustCompile(`, used: (\S+),`)
 
 	pausedRecreatePattern = regexp.MustCompile(`(?s)"revisionHistoryLimit":0,.*"type":"Recreate".*"image".*"paused":true`)
+	unreadyPodEndPattern  = regexp.MustCompile(`(?s)"status":"False","type":"Ready"}]}}.*"phase":"(Succeeded|Failed)"`)
 )
 
 func isRefusedEviction(d difference) bool {

@@ -63,6 +63,17 @@ fn owned_pod(image: &str) -> Value {
     body
 }
 
+/// A pod whose container may start again only after one exit code. Its status depends on that, and not on its program.
+fn restarting_pod(name: &str, exit_code: u32) -> Value {
+    let mut body = pod(name);
+    body["spec"]["containers"] = json!([{
+        "name": "c", "image": "nginx", "args": ["\"}]"], "env": [{"name": "a"}], "readinessProbe": {"grpc": {"port": 1}},
+        "restartPolicy": "Never",
+        "restartPolicyRules": [{"action": "Restart", "exitCodes": {"operator": "In", "values": [exit_code]}}],
+    }]);
+    body
+}
+
 fn binding(pod: &str, node: &str) -> Write {
     let body = json!({"metadata": {"name": pod}, "target": {"name": node}});
     write(Method::POST, PODS, format!("/{pod}/binding"), body)
@@ -212,7 +223,7 @@ async fn random_write(cluster: &Cluster, random: &mut StdRng) -> Write {
     let number: u32 = random.random_range(0..3);
     let mut chosen = match random.random_range(0..18) {
         0 => write(Method::POST, PODS, "", owned_pod(&format!("image-{number}"))),
-        1 | 2 => write(Method::POST, PODS, "", pod(&name)),
+        1 | 2 => write(Method::POST, PODS, "", restarting_pod(&name, number)),
         3 | 4 => binding(&name, &node),
         5 | 6 => {
             let statuses = [
@@ -220,6 +231,8 @@ async fn random_write(cluster: &Cluster, random: &mut StdRng) -> Write {
                 json!({"conditions": [{"type": "Ready", "status": "True", "reason": node}]}),
                 json!({"conditions": null, "message": node}),
                 json!({"phase": "Succeeded"}),
+                json!({"containerStatuses": [{"name": "c", "state": {"terminated": {"exitCode": number}}}]}),
+                json!({"containerStatuses": [{"name": "c", "state": {"running": {}}}]}),
                 json!({"qosClass": "Guaranteed"}),
                 json!({"colour": "red"}),
             ];

@@ -215,7 +215,8 @@ func (c *cluster) noteRefusal(namespace, sender string, answer response) {
 	blocking := c.mirror.snapshot(namespace)["Pod/"+textAt(status, "details", "name")]
 	switch {
 	case strings.Contains(answer.text, briefRefusal):
-		c.retriesEnd = time.Now().Add(retryTimer)
+		// After other refusals, the backoff is too long for this wait.
+		c.retriesEnd, a.needsWaking = time.Now().Add(retryTimer), true
 	case strings.Contains(answer.text, "cannot patch resource"):
 		// Kelson's controllers send an update next.
 	case answer.code != http.StatusConflict:

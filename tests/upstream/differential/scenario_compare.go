@@ -276,6 +276,8 @@ func scenarioCircumstances(d difference, steps []string, seed uint64, expected, 
 		return " (a quota still counts a pod)"
 	case strings.Contains(d.signature, "Endpoint") && unreadyPodEndPattern.MatchString(strings.Join(steps, "")):
 		return " (an unready pod has ended)"
+	case completionPattern.MatchString(d.reference) && refusedStatusPattern.MatchString(strings.Join(steps, "")):
+		return " (the start of a rollout was not recorded)"
 	case strings.HasSuffix(d.reference, `. not found"`):
 		return " (not found)"
 	case pausedRecreatePattern.MatchString(strings.Join(steps, "")):
@@ -290,6 +292,8 @@ var (
 	usagePattern        = regexp.MustCompile(`, used: (\S+),`)
 
 	pausedRecreatePattern = regexp.MustCompile(`(?s)"revisionHistoryLimit":0,.*"type":"Recreate".*"image".*"paused":true`)
+	completionPattern     = regexp.MustCompile(`Progressing\.(reason = "NewReplicaSetAvailable"|message = .*successfully progressed)`)
+	refusedStatusPattern  = regexp.MustCompile(`(?s)refuse-first/.*"resources":\["deployments/status"\].*"image":"app:broken"`)
 	unreadyPodEndPattern  = regexp.MustCompile(`(?s)"status":"False","type":"Ready"}]}}.*"phase":"(Succeeded|Failed)"`)
 )
 

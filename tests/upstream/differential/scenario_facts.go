@@ -180,9 +180,13 @@ func endedPods(before, byUID objects) (ended []object) {
 }
 
 // isEarlyReplacement reports whether a quota has refused a workload in a stage in which one of its pods has ended, and
-// after which it has all its pods again.
+// after which it has all its pods again. A ReplicaSet also replaces the pods of an earlier one, as in a Recreate.
 func isEarlyReplacement(event, workload object, ended []object) bool {
-	isOwned := func(pod object) bool { return textAt(pod, "metadata", "ownerReferences", 0, "uid") == uidOf(workload) }
+	isOwned := func(pod object) bool {
+		owner := at(pod, "metadata", "ownerReferences", 0)
+		return textAt(owner, "uid") == uidOf(workload) ||
+			textAt(owner, "kind") == "ReplicaSet" && textAt(event, "involvedObject", "kind") == "ReplicaSet"
+	}
 	replicas := at(workload, "status", "replicas")
 	return strings.Contains(textAt(event, "message"), "exceeded quota") && slices.ContainsFunc(ended, isOwned) &&
 		replicas != nil && replicas == at(workload, "spec", "replicas")

@@ -278,7 +278,9 @@ func scenarioCircumstances(d difference, steps []string, seed uint64, expected, 
 		return " (an unready pod has ended)"
 	case completionPattern.MatchString(d.reference) && refusedStatusPattern.MatchString(strings.Join(steps, "")):
 		return " (the start of a rollout was not recorded)"
-	case strings.HasSuffix(d.reference, `. not found"`):
+	case strings.HasSuffix(d.reference, `. not found"`),
+		// After a hand-over to Kubernetes, the later message is that of kube-scheduler.
+		seed%2 == 1 && strings.HasPrefix(d.signature, "hand-over ") && strings.HasSuffix(d.kelson, `. not found"`):
 		return " (not found)"
 	case pausedRecreatePattern.MatchString(strings.Join(steps, "")):
 		return " (a Recreate without history is paused)"

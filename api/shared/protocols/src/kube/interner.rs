@@ -3,16 +3,18 @@
 
 use std::borrow::Borrow;
 use std::collections::HashSet;
-use std::hash::Hash;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Minimum number of values before unused ones are removed.
-const SWEEP_FLOOR: usize = 1024;
+/// Weight below which unused values are not removed.
+const SWEEP_FLOOR: usize = 1 << 20;
+/// Weight of a value besides its bytes. Below the floor there are thus at most 1,024 values.
+const BASE_WEIGHT: usize = 1 << 10;
 
-/// Set of shared values. Values that are not referenced elsewhere are removed each time the set has doubled, so it has
-/// at most twice as many values as are in use.
+/// Set of shared values. Values that are not referenced elsewhere are removed each time the weight of the set has
+/// doubled, so it has at most 1 MiB, or twice as much as was in use then.
 pub struct Interner<T: ?Sized> {
     state: Mutex<State<T>>,
 }
@@ -20,7 +22,27 @@ pub struct Interner<T: ?Sized> {
 struct State<T: ?Sized> {
     /// With a random key, because users choose the values and could make them collide.
     values: HashSet<Arc<T>>,
+    weight: usize,
     sweep_at: usize,
+}
+
+/// Estimates the size of a value by the bytes that it hashes.
+fn weight_of<T: Hash + ?Sized>(value: &T) -> usize {
+    struct Scale(usize);
+
+    impl Hasher for Scale {
+        fn write(&mut self, bytes: &[u8]) {
+            self.0 += bytes.len();
+        }
+
+        fn finish(&self) -> u64 {
+            self.0 as u64
+        }
+    }
+
+    let mut scale = Scale(BASE_WEIGHT);
+    value.hash(&mut scale);
+    scale.0
 }
 
 impl<T: Hash + Eq + ?Sized> Default for Interner<T> {
@@ -32,7 +54,7 @@ impl<T: Hash + Eq + ?Sized> Default for Interner<T> {
 impl<T: Hash + Eq + ?Sized> Interner<T> {
     /// Creates an empty set.
     pub fn new() -> Interner<T> {
-        Interner { state: Mutex::new(State { values: HashSet::new(), sweep_at: SWEEP_FLOOR }) }
+        Interner { state: Mutex::new(State { values: HashSet::new(), weight: 0, sweep_at: SWEEP_FLOOR }) }
     }
 
     /// Returns the shared copy of a value.
@@ -41,13 +63,15 @@ impl<T: Hash + Eq + ?Sized> Interner<T> {
         if let Some(shared) = state.values.get(value.borrow()) {
             return shared.clone();
         }
-        if state.values.len() >= state.sweep_at {
+        if state.weight >= state.sweep_at {
             state.values.retain(|value| Arc::strong_count(value) > 1);
-            state.sweep_at = (2 * state.values.len()).max(SWEEP_FLOOR);
-            let capacity = state.sweep_at;
+            state.weight = state.values.iter().map(weight_of).sum();
+            state.sweep_at = (2 * state.weight).max(SWEEP_FLOOR);
+            let capacity = 2 * state.values.len();
             state.values.shrink_to(capacity);
         }
         let shared: Arc<T> = value.into();
+        state.weight += weight_of(&shared);
         state.values.insert(shared.clone());
         shared
     }
@@ -62,10 +86,19 @@ mod tests {
         let interner = Interner::<str>::new();
         let one = interner.share("a");
         assert!(Arc::ptr_eq(&one, &interner.share("a")));
-        for at in 0..10 * SWEEP_FLOOR {
+        for at in 0..10_000 {
             interner.share(at.to_string());
         }
-        assert!(interner.state.lock().values.len() <= SWEEP_FLOOR);
+        assert!(interner.state.lock().values.len() <= 1024);
         assert!(Arc::ptr_eq(&one, &interner.share("a")));
+    }
+
+    #[test]
+    fn unused_large_values_go_before_there_are_many() {
+        let interner = Interner::<str>::new();
+        for at in 0..100 {
+            interner.share(format!("{at}{}", " ".repeat(500_000)));
+            assert!(interner.state.lock().values.len() <= 3);
+        }
     }
 }

@@ -116,6 +116,7 @@ fn read_volume(cursor: &mut Cursor<'_>) -> Option<Retention> {
 /// What the most recently used texts were decoded to.
 pub struct DecodedTexts<T>(Mutex<Generations<T>>);
 
+/// The hash has no key: a generation is too small for chosen collisions to cost much.
 struct Generations<T> {
     young: FxHashMap<Box<str>, Arc<T>>,
     young_bytes: usize,

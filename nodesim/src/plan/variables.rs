@@ -159,12 +159,17 @@ impl EnvPlan {
         EnvPlan { digest, variables, from: from.into(), objects: objects.into() }
     }
 
+    /// Whether any variable comes from a ConfigMap or Secret.
+    pub fn needs_objects(&self) -> bool {
+        !self.objects.is_empty()
+    }
+
     /// Returns the objects that the container needs. `None` if it needs none.
     ///
     /// # Errors
     /// Returns the first reason why the container cannot start. The pod is woken when this changes.
     pub fn load(&self, pod: &Arc<str>, sources: &mut Sources) -> Result<Option<EnvObjects>, SourceError> {
-        if self.objects.is_empty() {
+        if !self.needs_objects() {
             return Ok(None);
         }
         let namespace = ObjectKey::parse(pod).namespace;

@@ -11,8 +11,9 @@ use crate::node::{Images, Node};
 use crate::pod::behavior::NOT_SIMULATED;
 use crate::pod::container_state::{Container, Running, Stage, Termination};
 use crate::pod::environment::ProgramEnvironment;
-use crate::pod::{Failure, GUESSED, Phase, Pod, backoff_duration};
+use crate::pod::{Failure, GUESSED, Phase, Pod, StepContext, backoff_duration};
 use crate::simulation::SimulationSettings;
+use crate::sources::SourceError;
 use crate::status_digest::CONDITIONS;
 use crate::view::{self, ContainerStatus};
 
@@ -106,7 +107,9 @@ impl Pod {
             let since = parse_time(&running.started_at).unwrap_or(now);
             let environment = ProgramEnvironment::new(self, index, since, node, timings);
             let outcome = self.begin_run(&environment, settings, timings, false);
-            let exit = outcome.exit.map(|(after, code)| (since.saturating_add(after), code));
+            // Without its variables a script may take another course.
+            let exit = outcome.exit.filter(|_| !plan.env.needs_objects());
+            let exit = exit.map(|(after, code)| (since.saturating_add(after), code));
             container.stage =
                 Stage::Running(Running { since, exit, oom: false, on_term: outcome.on_term, post_start_done: since });
             (container.started, container.ready) = (known.started.unwrap_or(true), known.ready);
@@ -142,6 +145,38 @@ impl Pod {
         let shows_guess = was_guessed || plan.checks_calls && container.is_up();
         container.behavior = behavior.filter(|behavior| shows_guess || behavior.guess.is_none());
         self.was_guessed = was_guessed || container.guess().is_some();
+        container.lacks_env_objects = container.has_run() && plan.env.needs_objects();
         self.containers[index] = container;
+    }
+
+    /// Gives adopted containers their ConfigMaps and Secrets once these are listed, and computes their runs again.
+    pub(super) fn restore_variables(&mut self, context: &mut StepContext) {
+        for index in 0..self.containers.len() {
+            if !self.containers[index].lacks_env_objects {
+                continue;
+            }
+            let objects = match self.plan.containers[index].env.load(&self.key, context.sources) {
+                Err(SourceError::Waiting) => continue,
+                // The values of an object that was deleted since the start are lost.
+                loaded => loaded.unwrap_or_default(),
+            };
+            let container = &mut self.containers[index];
+            (container.env_objects, container.lacks_env_objects) = (objects, false);
+            let Stage::Running(running) = container.stage else { continue };
+
+            let was_guessed = self.was_guessed;
+            let environment = ProgramEnvironment::new(self, index, running.since, context.node, context.timings);
+            let outcome = self.compute_run(&environment, context.simulation, context.timings, false);
+            let exit = outcome.exit.map(|(after, code)| (running.since.saturating_add(after), code));
+            let container = &mut self.containers[index];
+            container.stage = Stage::Running(Running { exit, on_term: outcome.on_term, ..running });
+            if self.plan.needs_files(index) {
+                container.files = outcome.files.into();
+            }
+            // As at the adoption, the status says whether the script has guessed.
+            container.behavior.take_if(|behavior| !was_guessed && behavior.guess.is_some());
+            self.was_guessed = was_guessed;
+            self.watch_calls(index, context.sources);
+        }
     }
 }

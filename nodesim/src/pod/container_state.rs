@@ -97,6 +97,8 @@ pub(crate) struct Container {
     pub files: Box<[FileChange]>,
     /// ConfigMaps and Secrets of the environment, as they were at the start.
     pub env_objects: Option<EnvObjects>,
+    /// An earlier process has started it, and those objects are not loaded yet.
+    pub lacks_env_objects: bool,
     /// Message of the stage [`Stage::ConfigError`].
     pub error: Option<Box<str>>,
     /// Of the latest run. `None` if the plan says all.

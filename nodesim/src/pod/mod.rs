@@ -355,6 +355,7 @@ impl Pod {
 
     /// Executes everything that is due.
     pub fn step(&mut self, context: &mut StepContext) {
+        self.restore_variables(context);
         if !self.mounted && self.stopping.is_none() && !self.is_finished() {
             self.mount(context);
         }

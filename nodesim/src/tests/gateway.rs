@@ -292,6 +292,27 @@ async fn pods_wait_for_their_config_maps_and_secrets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_script_keeps_the_variables_of_its_config_map_through_a_restart() {
+    let cluster = Cluster::new().await;
+    let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "mode"}, "data": {"MODE": "on"}});
+    let _: Value = cluster.client.create(&Gvr::CONFIG_MAPS, "default", &map).await.unwrap();
+    let (handle, stop) = cluster.simulate(quick(1)).await;
+    until("ready", &handle, |progress| progress.ready == 1).await;
+    let container = json!({
+        "name": "c", "image": "busybox", "envFrom": [{"configMapRef": {"name": "mode"}}],
+        "command": ["sh", "-c", r#"test "$MODE" = on || exit 3; sleep 3; exit 4"#],
+    });
+    cluster.pod("script", "node-00000", json!({"restartPolicy": "Never", "containers": [container]})).await;
+    cluster.wait("script", "started", |pod| pod["status"]["phase"] != "Pending").await;
+    stop().await;
+
+    let (_handle, stop) = cluster.simulate(quick(1)).await;
+    let pod = cluster.wait("script", "ended", |pod| pod["status"]["phase"] == "Failed").await;
+    assert_eq!(pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"], 4);
+    stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn network_clients_do_not_run_on_a_node_that_is_to_enforce_policies() {
     let cluster = Cluster::new().await;
     let size = quick(1).checked_sizes().unwrap()[0];

@@ -6,6 +6,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -15,8 +16,10 @@ from lib.control_plane import Connection, is_isolated, poll, restart_isolated, r
 from lib.figures import check_target
 
 URL = "https://127.0.0.1:6443"
-ROUNDS = 20
-# Allowed growth of the resident memory from the second quarter of the rounds to the last. Caches fill in the first.
+ROUND_OBJECTS = 10_000
+# The watch cache keeps five minutes of history. Until that is full, it holds more and more of the allocator's pages.
+WARM_UP_SECONDS = 330
+# Allowed growth of the resident memory from the first quarter of the rounds to the last.
 GROWTH = 1.1
 CORE = "/api/v1/namespaces/default"
 METADATA = {"name": "o-{unique}", "labels": {"churn": "", "l-{unique}": "v"}, "annotations": {"a-{unique}": "v"}}
@@ -80,15 +83,19 @@ def resident_mib(pid: int) -> int:
 def main() -> bool:
     parser = path_parser(__doc__, "kelson", "results")
     parser.add_argument("--kubectl", default="kubectl", help="default: the one on the path")
-    parser.add_argument("--objects", type=int, default=1_000_000, help="number of objects in all rounds together")
+    parser.add_argument("--objects", type=int, default=1_000_000, help="number of objects after the warm-up")
+    parser.add_argument("--warm-up", type=int, default=WARM_UP_SECONDS, help="seconds of the same load before them")
     options = parser.parse_args()
+    rounds = options.objects // ROUND_OBJECTS
+    if rounds < 4:
+        parser.error(f"--objects must be at least {4 * ROUND_OBJECTS}")
     options.results.mkdir(parents=True, exist_ok=True)
     flood = options.results / "flood"
     if not is_isolated():
         subprocess.run(["go", "build", "-trimpath", "-o", flood, "./flood"], cwd=REPOSITORY / "tests/peers", check=True)
         restart_isolated()
 
-    sizes = []
+    sizes: list[int] = []
     with tempfile.TemporaryDirectory() as folder:
         kubeconfig = f"--kubeconfig={folder}/kubeconfig"
         command = [options.kelson, "dev", f"--data-dir={folder}/data", kubeconfig, "--etcd-compaction-interval=10s"]
@@ -98,14 +105,18 @@ def main() -> bool:
             definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
             poll(lambda: connection.succeeds("POST", definitions, DEFINITION), "the rights of the user")
             poll(lambda: all(connection.succeeds("GET", kind.path) for kind in KINDS), "the custom resource")
-            for number in range(1, ROUNDS + 1):
+            warm = time.monotonic() + options.warm_up
+            while len(sizes) < rounds:
+                is_warm = time.monotonic() >= warm
                 for kind in KINDS:
-                    come_and_go(flood, token, kind, options.objects // ROUNDS * kind.percent // 100)
-                sizes.append(resident_mib(kelson.pid))
-                print(f"round {number} of {ROUNDS}: {sizes[-1]} MiB", flush=True)
+                    come_and_go(flood, token, kind, ROUND_OBJECTS * kind.percent // 100)
+                size = resident_mib(kelson.pid)
+                if is_warm:
+                    sizes.append(size)
+                print(f"round {len(sizes)} of {rounds}" if is_warm else "warm-up", f"{size} MiB", sep=": ", flush=True)
 
-    quarter = ROUNDS // 4
-    early, late = statistics.median(sizes[quarter : 2 * quarter]), statistics.median(sizes[-quarter:])
+    quarter = rounds // 4
+    early, late = statistics.median_low(sizes[:quarter]), statistics.median_low(sizes[-quarter:])
     what = f"memory after {options.objects:,} objects with unique keys"
     return check_target(what, f"{late} MiB, from {early}", f"at most {GROWTH:g} times as much", late <= GROWTH * early)
 

@@ -39,9 +39,11 @@ class Writer:
         interval: float,
         most_open: int,
         stored: Callable[[], set[str] | None] | None = None,
+        survives_drains: bool = False,
     ) -> None:
         """`stored` returns the words that have arrived, or nothing if it cannot read them."""
-        self.stored = stored
+        self.stored, self.survives_drains = stored, survives_drains
+        self.failures = 0
         self.name, self.write, self.interval = name, write, interval
         self.places = threading.Semaphore(most_open)
         self.acknowledged: list[tuple[float, str]] = []
@@ -54,6 +56,8 @@ class Writer:
         def attempt(word: str) -> None:
             if self.write(word):
                 self.acknowledged.append((time.monotonic(), word))
+            else:
+                self.failures += 1
             self.places.release()
 
         def begin_all() -> None:
@@ -97,7 +101,7 @@ MOVING_STEPS: set[Step] = set()
 
 
 def moves_pods(step: Step) -> Step:
-    """Marks a step that drains nodes. The application has one replica, so it is away meanwhile."""
+    """Marks a step that drains nodes. An application with one replica is away meanwhile."""
     MOVING_STEPS.add(step)
     return step
 

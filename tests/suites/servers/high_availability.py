@@ -33,6 +33,7 @@ from servers.ha_keys import (
     a_rotation_of_the_service_account_key,
     a_rotation_to_a_custom_ca,
 )
+from servers.ha_replicas import Replicas
 from servers.ha_upgrade import ClusterUpgrade
 from servers.web_application import SETTLE_SECONDS
 
@@ -43,6 +44,7 @@ WRITES_DURING_FAULT = 20
 FEATURES: dict[str, Feature] = {
     "dual-stack": DualStack(),
     "ingress": Ingress(),
+    "replicas": Replicas(),
     "upgrade": ClusterUpgrade(),
 }
 
@@ -175,6 +177,7 @@ def run_step(step: Step, cluster: Cluster, writers: list[Writer]) -> bool:
     """Returns whether no outage was too long. The first writer is that of the API."""
     api = writers[0]
     containers = cluster.containers()
+    failures = {writer: writer.failures for writer in writers if writer.survives_drains and step in MOVING_STEPS}
     started = time.monotonic()
     step(cluster, api)
     cluster.settle()
@@ -187,6 +190,10 @@ def run_step(step: Step, cluster: Cluster, writers: list[Writer]) -> bool:
     is_short = (outages[api.name] if step in MOVING_STEPS else max(outages.values())) <= MAX_OUTAGE_SECONDS
     shown = ", ".join(f"{name} {seconds:.1f} s" for name, seconds in outages.items())
     target = f"{MAX_OUTAGE_SECONDS:g} s between two writes{' to the API' if step in MOVING_STEPS else ''}"
+    for writer, before in failures.items():
+        shown += f"; {writer.failures - before} requests to {writer.name} failed"
+        target += f", and no failed request to {writer.name}"
+        is_short &= writer.failures == before and outages[writer.name] <= MAX_OUTAGE_SECONDS
     title = f"{step.__name__.replace('_', ' ')} ({time.monotonic() - started:.0f} s)"
     return check_target(title, shown, target, is_short)
 

@@ -40,11 +40,13 @@ struct User {
     folder: TempDir,
 }
 
-/// The file of `make package` with this ending, if the variable names their folder.
+/// The file of `make package` for this machine with this ending, if the variable names their folder.
 fn package(ending: &str) -> Option<PathBuf> {
     let folder = std::env::var_os(PACKAGE).filter(|folder| !folder.is_empty())?;
     let mut files = std::fs::read_dir(folder).expect("the folder of the packages").flatten().map(|entry| entry.path());
-    Some(files.find(|file| file.to_string_lossy().ends_with(ending)).expect("a package"))
+    let architecture = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+    let ending = format!("{architecture}{ending}");
+    Some(files.find(|file| file.to_string_lossy().ends_with(&ending)).expect("a package"))
 }
 
 impl User {

@@ -46,6 +46,21 @@ ifneq ($(ARCH),$(NATIVE))
   SYSROOT := $(CACHE)/sysroot-arm64
 endif
 
+# Where micromamba can install them, packages are built with the compilers of .ci/toolchain, and contain their C++
+# library. They then have a target folder and programs of Kubernetes of their own. PORTABLE= uses this machine's compilers.
+PORTABLE := $(shell command -v micromamba 2>/dev/null)
+ifneq ($(PORTABLE),)
+  CPU := $(subst amd64,x86_64,$(subst arm64,aarch64,$(ARCH)))
+  TOOLCHAIN := $(CACHE)/toolchain/$(ARCH)
+  package package-node: export PORTABLE_TOOLS := $(TOOLCHAIN)/bin/$(CPU)-conda-linux-gnu-
+  package: export CARGO_BUILD_TARGET := $(CPU)-unknown-linux-gnu
+  package: export CARGO_TARGET_$(subst x86,X86,$(subst aarch,AARCH,$(CPU)))_UNKNOWN_LINUX_GNU_LINKER = $(PORTABLE_TOOLS)gcc
+  package: export CC_$(CPU)_unknown_linux_gnu = $(PORTABLE_TOOLS)gcc
+  package: export CXX_$(CPU)_unknown_linux_gnu = $(PORTABLE_TOOLS)g++
+  package: export AR_$(CPU)_unknown_linux_gnu = $(PORTABLE_TOOLS)ar
+  package: export CXXSTDLIB_$(CPU)_unknown_linux_gnu := static:-bundle=stdc++
+endif
+
 PEERS := $(CACHE)/peers
 KUBECTL := $(or $(shell command -v kubectl 2>/dev/null),$(PEERS)/kubectl)
 # The tests look for the real programs here, and say so where one is absent.
@@ -88,13 +103,13 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
 # With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
 compile compile-store portability-test: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now$(SYSROOT:%= --sysroot=%)
-compile: setup
+compile: setup toolchain
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about an hour of CPU time on slow cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --package kelson --locked --profile $(PROFILE))
 
 # With the program selected too, the dependencies keep their features and are compiled only once.
-compile-store: setup
+compile-store: setup toolchain
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@cargo build --package kelson --package kelson-store-cli --bin kelson-store --locked --profile $(PROFILE)
 
@@ -127,8 +142,13 @@ uninstall:
 # RocksDB is compiled from its source and linked statically.
 package bench: ROCKSDB_LIB_DIR =
 package: PROFILE = dist
-package: compile compile-store ## a .deb, a .tar.gz and an OCI archive for machines like this one, or ARCH=arm64; CHECK=1 runs them in a bare Debian root
+package: compile $(if $(PGO),,compile-store) ## a .deb, a .tar.gz and an OCI archive; takes ARCH=arm64 or PGO=1, and CHECK=1 runs them in a bare Debian root
 	@bash .ci/package "$(PROGRAM)" "$(CARGO_TARGET_DIR)/package"
+	@$(if $(PORTABLE),,echo "the packages need this machine's glibc; with micromamba on the PATH they run with glibc 2.28")
+
+.PHONY: toolchain
+toolchain:
+	@$(if $(and $(PORTABLE),$(PORTABLE_TOOLS)),bash .ci/toolchain "$(TOOLCHAIN)" $(CPU))
 
 .PHONY: portability-test
 portability-test: setup etcd-peers ## the quick tests of the store and the API server: make portability-test ARCH=arm64
@@ -136,20 +156,28 @@ portability-test: setup etcd-peers ## the quick tests of the store and the API s
 		CRATES="engine raft bolt etcd store kube" bash .ci/test "$(CACHE)/nextest" quick $(ARGS)
 
 .PHONY: package-node
-package-node: $(if $(SYSROOT),setup) ## the package with kubelet, kube-proxy and containerd; needs Go
-	@bash .ci/package-node "$(PACKAGE_VERSION)" "$(PEERS)$(if $(SYSROOT),/$(ARCH))" \
+package-node: $(if $(SYSROOT),setup) toolchain ## the package with kubelet, kube-proxy and containerd; needs Go
+	@bash .ci/package-node "$(PACKAGE_VERSION)" "$(PEERS)$(if $(PORTABLE),/portable)$(if $(SYSROOT),/$(ARCH))" \
 		"$(CARGO_TARGET_DIR)/package/node"
 
-.PHONY: release release-check
+.PHONY: release release-check periodic-check
 ARCHES := $(NATIVE)
-release: ## one folder with packages, image, charts, install script and checksums; takes ARCHES="amd64 arm64" and CHECK=1
+# A release is optimised by profile, except for another architecture: the training would be too slow under emulation.
+PACKAGE_PROFILE = $(if $(filter command,$(origin PROFILE)),$(PROFILE),dist)
+RELEASE_PGO = $(if $(filter command,$(origin PGO)),$(PGO),$(if $(filter dist,$(PACKAGE_PROFILE)),1))
+release: ## one folder with packages, images, charts, install script and checksums; takes ARCHES="amd64 arm64", PGO= and CHECK=1
 	@command -v helm >/dev/null || bash .ci/peers "$(PEERS)" helm
-	@for arch in $(ARCHES); do $(MAKE) --no-print-directory package-node package ARCH=$$arch CHECK= || exit; done
+	@for arch in $(ARCHES); do $(MAKE) --no-print-directory package ARCH=$$arch CHECK= \
+		PGO=$$([ $$arch != $(NATIVE) ] || echo "$(RELEASE_PGO)") && \
+		$(MAKE) --no-print-directory package-node ARCH=$$arch CHECK= PGO= || exit; done
 	@PATH="$$PATH:$(PEERS)" bash .ci/release "$(PACKAGE_VERSION)" "$(CARGO_TARGET_DIR)/package" \
 		"$(CARGO_TARGET_DIR)/releases" $(ARCHES)
 
-release-check: ## all suites and benchmarks that a release needs; a second call resumes
+release-check: ## the release gate: builds a release, and checks its files for about three hours; a second call resumes
 	@$(MAKE) --no-print-directory suite NAME=release
+
+periodic-check: ## all other suites and benchmarks, with the same files; a second call resumes
+	@$(MAKE) --no-print-directory suite NAME=periodic
 
 .PHONY: package-test
 package-test: setup peers ## tutorials, ten clusters, action and image with the files of `make package`, or those in DIR
@@ -240,7 +268,7 @@ BUILD_VERSION = bash .ci/kubernetes $(OLDER:%=--version %) "$(VERSION_PEERS)"
 # The long suites are the rows of a table, which may use any variable of this file. Only their recipe needs Python.
 SUITE_TABLE := tests/suites/suites.toml
 SUITES := $(shell sed -n 's/^\[driver\.\(.*\)\]$$/\1/p' $(SUITE_TABLE))
-SUITE_VARIABLES = $(sort NAME AGAIN KEEP MINUTES PROGRAM PROFILE RESULTS PACKAGE_VERSION CACHE CARGO_TARGET_DIR ROCKSDB \
+SUITE_VARIABLES = $(sort NAME AGAIN KEEP MINUTES PROGRAM PROFILE RESULTS NATIVE PORTABLE PACKAGE_VERSION CACHE CARGO_TARGET_DIR ROCKSDB \
 	$(shell grep -oE '[$$][{]?[A-Z_]+' $(SUITE_TABLE) | tr -d '$${'))
 NODE_PROGRAMS := kubelet kube-proxy containerd containerd-shim-runc-v2 ctr
 UPSTREAM_PROGRAMS = $(if $(findstring --upstream,$(ARGS)),e2e.test agnhost nonewprivs sample-apiserver)
@@ -249,13 +277,13 @@ LOAD_TEST_PEERS = $(if $(UPSTREAM)$(filter kelson,$(ONLY)),,kube-apiserver kube-
 # NEW and OLD name folders that have both packages of this tree and of the last release.
 GUEST_PACKAGES = $(if $(NEW),,package package-node) $(if $(OLD),,$(RELEASED)/packages)
 GUEST_PACKAGE = $(if $(NEW),,package)
-GUEST_PROFILE = $(if $(NEW),prebuilt,$(if $(filter command,$(origin PROFILE)),$(PROFILE),dist))
+GUEST_PROFILE = $(if $(NEW),prebuilt,$(PACKAGE_PROFILE))
 # The runner calls make, so its line also runs under `make -n`, `-q` and `-t`. It then only prints commands.
 DRY_RUN = $(strip $(foreach flag,n q t,$(findstring $(flag),$(firstword -$(MAKEFLAGS)))))
 
 .PHONY: suite measurements $(SUITES)
 suite: ## lists the long suites with their last results, or runs some: make suite NAME="h2spec oidc", or NAME=all
-measurements: ## writes the results of `make release-check` to the manual
+measurements: ## writes the results of `make release-check` and `make periodic-check` to the manual
 suite measurements $(SUITES):
 	@python3 -c 'import tomllib' 2>/dev/null || { echo "the suites need Python 3.11 or later as python3"; exit 1; }
 	+@exec python3 -B tests/suites/run.py --goal $@ $(if $(DRY_RUN),--dry-run) \

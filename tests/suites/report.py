@@ -6,8 +6,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from lib.figures import report_figure, report_plot
+from lib.figures import report_figure, report_plot, report_ratios
 from lib.outcomes import PASSED, append_to_report, checked, report_totals
+from measurements.benchmarks import ratios_of
 
 # The long lists in the output of `kelson bench`.
 SERIES = {"runs", "samples", "rounds"}
@@ -19,7 +20,9 @@ def without_series(fields: dict[str, Any]) -> dict[str, Any]:
 
 def report_benchmark(output: Path) -> None:
     """Reports the JSON of `kelson bench`, and the plot with the same stem."""
-    append_to_report({"figure": {output.stem: json.loads(output.read_text(), object_hook=without_series)}})
+    report = json.loads(output.read_text(), object_hook=without_series)
+    append_to_report({"figure": {output.stem: report}})
+    report_ratios(ratios_of(output.stem, report))
     if (plot := output.with_suffix(".svg")).exists():
         report_plot(plot, plot.name)
 

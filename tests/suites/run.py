@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from measurements.page import publish
 from runner.job import MAKE, OPTIONS, Job, Request
 from runner.needs import provide
-from runner.release import Release, require_commit
+from runner.release import CHECKS, GATE, PERIODIC, Release, require_commit
 from runner.results import HEADING, Result, Status
 from runner.table import Suite, Table, read_table
 
@@ -35,8 +35,8 @@ def request_of(options: argparse.Namespace) -> Request:
         sys.exit("PROGRAM is built already; leave out PROFILE")
     if given.get("AGAIN", "1") != "1":
         sys.exit("write AGAIN=1 to start from the beginning, or leave it out")
-    if "KEEP" in given and (given["KEEP"], given.get("NAME")) != ("1", "release"):
-        sys.exit("write `make release-check KEEP=1` to keep the passes of earlier commits, or leave KEEP out")
+    if "KEEP" in given and (given["KEEP"], given.get("NAME")) != ("1", PERIODIC):
+        sys.exit("only `make periodic-check KEEP=1` keeps the passes of earlier commits; leave KEEP out")
 
     # A command such as `make soak ARGS="--minutes 600"` runs for as long as it asks.
     minutes = given.get("MINUTES", "" if options.goal == "suite" else "0")
@@ -78,7 +78,7 @@ def list_suites(table: Table, request: Request) -> None:
     for name in table.suites:
         print(last[name].row() if name in last else f"{name:22}-")
     print(f"\nresults are in {request.results.path}")
-    print('`make suite NAME="h2spec oidc"`, NAME=all or NAME=release runs suites; `make help` describes them')
+    print('`make suite NAME="h2spec oidc"`, or NAME=all runs suites; `make help` describes them')
 
 
 def print_commands(job: Job) -> None:
@@ -115,9 +115,14 @@ def summarize(results: dict[Job, Result], request: Request) -> bool:
 
 
 def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
+    is_gate = request.given["NAME"] == GATE
+    # A link to the files that have passed the gate.
+    approval = request.folder / "approved"
     if not is_dry_run:
+        if is_gate:
+            approval.unlink(missing_ok=True)
         require_commit()
-    release = Release(table, request)
+    release = Release(table, request, request.given["NAME"])
     if is_dry_run:
         print(*release.build_commands(), sep="\n")
         for job in release.selected_jobs:
@@ -133,7 +138,16 @@ def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
         print("ONLY leaves out these, which have not passed:", *left_out)
     print("`make measurements` writes them to the manual")
     print(f"{len(results) - len(lacking)} of {len(results)} entries have passed")
-    return not lacking
+    if lacking or not is_gate:
+        return not lacking
+    if release.profile != "dist":
+        print("no files are approved: a release has the profile dist; leave out PROFILE and PROGRAM")
+        return True
+    if obstacle := release.obstacle(filter(None, results.values())):
+        sys.exit(f"no files are approved: {obstacle}")
+    approval.symlink_to(release.folder / "files")
+    print(f"the gate has passed; publish the files in {approval}")
+    return True
 
 
 def main() -> bool:
@@ -148,7 +162,7 @@ def main() -> bool:
     if options.goal == "suite" and "NAME" not in request.given:
         list_suites(table, request)
         return True
-    if options.goal == "suite" and request.given["NAME"] == "release":
+    if options.goal == "suite" and request.given["NAME"] in CHECKS:
         return check_release(table, request, options.dry_run)
 
     suites = select(table, request) if options.goal == "suite" else [table.suites[options.goal]]

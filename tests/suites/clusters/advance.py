@@ -8,7 +8,6 @@ import json
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -18,7 +17,7 @@ from typing import Any
 
 from clusters.fork_region import Region, Server, started_region
 from lib.control_plane import is_isolated, poll, restart_isolated
-from lib.figures import check_target
+from lib.figures import report_goal
 from lib.outcomes import passed
 
 TARGET_SECONDS = 120
@@ -77,7 +76,7 @@ def backups(region: Region) -> set[str]:
     return {backup["name"] for backup in region.call("GET", "c/backups")["value"]}
 
 
-def measure(region: Region, days: int, count: int) -> bool:
+def measure(region: Region, days: int, count: int) -> None:
     region.run("create", "c")
     client = region.client("c")
     # No run falls into the real time before or after the advance.
@@ -113,13 +112,12 @@ def measure(region: Region, days: int, count: int) -> bool:
     assert earlier_backups <= backups(region), "the advance has displaced a backup"
     passed("each run has exactly one Job")
 
-    if (days, count) != (TARGET_DAYS, TARGET_CRON_JOBS):
-        return True
-    what = f"{days} days with {count} hourly CronJobs, in which {len(expected):,} Jobs succeed"
-    return check_target(what, f"{seconds:.0f} s", f"{TARGET_SECONDS} s", seconds < TARGET_SECONDS)
+    if (days, count) == (TARGET_DAYS, TARGET_CRON_JOBS):
+        what = f"{days} days with {count} hourly CronJobs, in which {len(expected):,} Jobs succeed"
+        report_goal(what, f"{seconds:.0f} s", f"{TARGET_SECONDS} s", seconds < TARGET_SECONDS)
 
 
-def main() -> bool:
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("kelson", type=Path)
     parser.add_argument("--days", type=int, default=TARGET_DAYS)
@@ -132,8 +130,8 @@ def main() -> bool:
         tempfile.TemporaryDirectory(dir=options.folder) as folder,
         started_region(options.kelson, Path(folder)) as region,
     ):
-        return measure(region, options.days, options.cron_jobs)
+        measure(region, options.days, options.cron_jobs)
 
 
 if __name__ == "__main__":
-    sys.exit(not main())
+    main()

@@ -15,7 +15,7 @@ from hosted.api import run
 from hosted.hosts import NODES, start_upstream
 from hosted.lab import control, processes_of
 from hosted.site import APPS, CORE, NAMESPACE, Site, Tenant
-from lib.figures import check_target, report_table
+from lib.figures import check_target, report_goal, report_table
 
 CREATE_SECONDS, WAKE_SECONDS, MEMORY_SHARE = 10, 5, 1 / 5
 # Pss divides a program's pages among the processes that share them, Rss counts them for each, and Anonymous for none.
@@ -164,9 +164,7 @@ def benchmark(site: Site) -> None:
     rows = [[name, *map(str, values.values())] for name, values in use.items()]
     report_table(["when idle", *(f"{measure}, MiB" for measure in MEASURES), "millicores"], rows)
     creation, wake, share = statistics.median(creations), statistics.median(wakes), shares["Pss"]
-    results = [
-        check_target("median creation", f"{creation:.1f} s", f"{CREATE_SECONDS} s", creation <= CREATE_SECONDS),
-        check_target("median wake", f"{wake:.1f} s", f"{WAKE_SECONDS} s", wake <= WAKE_SECONDS),
-        check_target("a cluster's share of upstream's Pss", f"{share:.0%}", "a fifth", share <= MEMORY_SHARE),
-    ]
-    assert all(results), "a target is missed"
+    report_goal("median creation", f"{creation:.1f} s", f"{CREATE_SECONDS} s", creation <= CREATE_SECONDS)
+    report_goal("median wake", f"{wake:.1f} s", f"{WAKE_SECONDS} s", wake <= WAKE_SECONDS)
+    is_small = check_target("a cluster's share of upstream's Pss", f"{share:.0%}", "a fifth", share <= MEMORY_SHARE)
+    assert is_small, "a cluster takes too much memory"

@@ -1,4 +1,4 @@
-"""Turns the JSON of each `kelson bench` command into tables."""
+"""Turns the JSON of each `kelson bench` command into tables, and into ratios to its peer."""
 
 from collections.abc import Callable
 from typing import Any, NamedTuple
@@ -72,11 +72,16 @@ def platform(report: Any) -> list[Table]:
     return [Table([f"next to {peer_of(report)}", "ratio of CPU", "CPU ms for each", "MiB afterwards"], rows)]
 
 
+def control_plane_usage(side: Any) -> list[float]:
+    """Returns the CPU seconds and the peak MiB of a side of the load test."""
+    control_plane = [process for process in side["processes"] if process["name"] != "nodes"]
+    return [sum(process[name] for process in control_plane) for name in ("cpu_seconds", "peak_rss_mib")]
+
+
 def load(report: Any) -> list[Table]:
     rows = []
     for side in report["sides"]:
-        control_plane = [process for process in side["processes"] if process["name"] != "nodes"]
-        usage = [sum(process[name] for process in control_plane) for name in ("cpu_seconds", "peak_rss_mib")]
+        usage = control_plane_usage(side)
         starts = next(phase["pod_start"] for phase in side["phases"] if phase["phase"] == "create")
         missed = ", ".join(objective["name"] for objective in side["objectives"] if not objective["is_kept"])
         figures = [report["nodes"], report["pods"], *usage, starts["p50_ms"] / 1e3, starts["p99_ms"] / 1e3]
@@ -155,3 +160,18 @@ COMMANDS: dict[str, Callable[[Any], list[Table]]] = {
     "soak": soak,
     "store": store,
 }
+
+
+def ratios_of(command: str, report: Any) -> dict[str, float]:
+    """Returns how many times Kelson is better than the peer, by the names that floors have in release.toml."""
+    if command == "load" and len(report["sides"]) == 2:
+        own, peer = map(control_plane_usage, report["sides"])
+        return {"CPU": peer[0] / own[0], "memory": peer[1] / own[1]}
+
+    ratios: dict[str, float] = {}
+    for title, field in (("throughput", "throughput_ratio"), ("CPU", "cpu_ratio")):
+        compared = [one for one in report.get("comparisons", []) if one.get(field) is not None]
+        ratios |= {f"{one['workload']}: {title}": one[field] for one in compared}
+        if compared:
+            ratios[f"lowest {title}"] = min(one[field] for one in compared)
+    return ratios

@@ -1,7 +1,7 @@
 """Fills template.md with results.
 
-`{{NAME...}}` stands for the figures of these entries of release.toml, `{{build}}` for the build and the machine, and
-`{{suites}}` for the totals of all entries. A line with a plot stays only if the figures before it were measured.
+`{{NAME...}}` stands for the figures of these entries, `{{build}}` for the build and the machine, and `{{gate}}` and
+`{{periodic}}` for the totals of these checks. A line with a plot stays only if the figures before it were measured.
 """
 
 import re
@@ -16,7 +16,7 @@ from lib.checkout import REPOSITORY
 from lib.figures import markdown_table
 from measurements.benchmarks import COMMANDS, Table
 from runner.record import RECORD, write_record
-from runner.release import Release
+from runner.release import GATE, PERIODIC, Entry, Release
 from runner.results import Result, Status
 
 TEMPLATE = Path(__file__).with_name("template.md")
@@ -44,7 +44,7 @@ def tables_of(result: Result) -> Iterator[Table]:
 
 
 class Page:
-    def __init__(self, entries: list[str], results: dict[str, Result]) -> None:
+    def __init__(self, entries: dict[str, Entry], results: dict[str, Result]) -> None:
         self.entries = entries
         self.results = results
         by_time = sorted(results.values(), key=lambda result: result.began)
@@ -75,10 +75,11 @@ class Page:
             parts.append(paragraph(f"This build has no figures from {listed(missing)}."))
         return "\n\n".join(parts) + (plot if measured else "")
 
-    def suites(self) -> str:
+    def suites(self, check: str) -> str:
+        names = [name for name, entry in self.entries.items() if entry.check == check]
         notes = tomllib.loads(NOTES.read_text())
         rows = []
-        for name in filter(self.results.__contains__, self.entries):
+        for name in filter(self.results.__contains__, names):
             result = self.results[name]
             status = result.status if result.status == Status.PASSED else f"**{result.status}**"
             if name not in self.current:
@@ -87,9 +88,9 @@ class Page:
             rows.append([f"`{name}`", status, totals, notes["scope"].get(name, "")])
 
         passes = Counter(row[1].startswith(Status.PASSED) for row in rows)
-        absent = [name for name in self.entries if name not in self.results]
+        absent = [name for name in names if name not in self.results]
         parts = [
-            f"Of {len(self.entries)} entries, {passes[True]} passed, {passes[False]} failed, "
+            f"Of {len(names)} entries, {passes[True]} passed, {passes[False]} failed, "
             f"and {len(absent)} have no recorded result.",
             markdown_table(["entry", "result", "checks", "scope"], rows),
         ]
@@ -102,8 +103,10 @@ class Page:
             match found["names"].split():
                 case ["build"]:
                     return self.build()
-                case ["suites"]:
-                    return self.suites()
+                case ["gate"]:
+                    return self.suites(GATE)
+                case ["periodic"]:
+                    return self.suites(PERIODIC)
                 case names:
                     return self.figures(names, found["plot"] or "")
 
@@ -119,7 +122,7 @@ def publish(release: Release) -> None:
     if not results:
         sys.exit("this version has no results; run `make release-check`")
 
-    page = Page(list(release.entries), results)
+    page = Page(release.entries, results)
     text = page.render()
     for result in page.current.values():
         for name, plot in result.plots.items():

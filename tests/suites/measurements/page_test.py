@@ -4,13 +4,14 @@ import tomllib
 import unittest
 from dataclasses import replace
 
-from measurements.benchmarks import ratio
+from measurements.benchmarks import ratio, ratios_of
 from measurements.page import NOTES, PAGE, PLACEHOLDER, TEMPLATE, Page
 from runner.record import read_record
-from runner.release import ENTRIES
+from runner.release import read_entries
 from runner.results import Result, Status
+from runner.table import read_table
 
-NAMES = list(tomllib.loads(ENTRIES.read_text()))
+ENTRIES = read_entries(read_table())
 SHOWN = [name for found in PLACEHOLDER.finditer(TEMPLATE.read_text()) for name in found["names"].split()]
 
 
@@ -20,7 +21,7 @@ def measured(name: str, commit: str, began: str) -> Result:
 
 
 def render(*results: Result) -> str:
-    return Page(NAMES, {result.suite: result for result in results}).render()
+    return Page(ENTRIES, {result.suite: result for result in results}).render()
 
 
 class PageTest(unittest.TestCase):
@@ -30,13 +31,21 @@ class PageTest(unittest.TestCase):
     def test_only_a_ratio_that_is_printed_below_1_is_bold(self) -> None:
         self.assertEqual([ratio(value) for value in (0.99, 0.9999, 1.5, None)], ["**0.99**", "1", "1.5", ""])
 
+    def test_the_recorded_benchmarks_have_the_ratios_that_floors_name(self) -> None:
+        record = read_record()
+        for name, entry in ENTRIES.items():
+            if entry.suite.floors and "ONLY" in entry.assignments:
+                ((command, report),) = record[name].figures[0].items()
+                result = replace(record[name], ratios=ratios_of(command, report))
+                self.assertEqual(result.check_floors(entry.suite.floors), [], name)
+
     def test_each_figure_has_one_place(self) -> None:
         with_figures = [name for name, result in read_record().items() if result.figures]
         self.assertEqual([name for name in [*with_figures, *SHOWN] if SHOWN.count(name) != 1], [])
 
     def test_template_and_notes_name_existing_entries(self) -> None:
         notes = tomllib.loads(NOTES.read_text())
-        self.assertEqual({*SHOWN, *notes["scope"]} - set(NAMES), {"build", "suites"})
+        self.assertEqual({*SHOWN, *notes["scope"]} - set(ENTRIES), {"build", "gate", "periodic"})
 
     def test_figures_and_plots_of_another_program_are_left_out(self) -> None:
         page = render(measured("bench-load", "old", began="1"), measured("overload", "new", began="2"))
@@ -47,11 +56,11 @@ class PageTest(unittest.TestCase):
         self.assertNotIn("load.svg", page)
 
     def test_figures_outlive_later_tests_of_the_sources(self) -> None:
-        loom = replace(measured("loom", "new", began="2"), profile="dev", figures=[])
-        page = render(measured("overload", "old", began="1"), loom)
+        simulation = replace(measured("sim", "new", began="2"), profile="dev", figures=[])
+        page = render(measured("overload", "old", began="1"), simulation)
         self.assertIn("| `overload` | passed |", page)
         self.assertIn("figure of overload", page)
-        self.assertIn("| `loom` | passed (other build) |", page)
+        self.assertIn("| `sim` | passed (other build) |", page)
 
     def test_figures_stay_until_a_later_program_is_measured(self) -> None:
         oidc = replace(measured("oidc", "new", began="2"), figures=[])

@@ -170,7 +170,8 @@ class Job:
         command = self.command
         # The driver's folder has the outcomes of the last run only.
         for last in self.history()[-1:]:
-            if may_resume and self.suite.resumes and last.status in UNFINISHED and result.repeats(last):
+            is_same_build = result.repeats(last) and result.program == last.program
+            if may_resume and self.suite.resumes and last.status in UNFINISHED and is_same_build:
                 print(f"continuing the run of {last.began}", flush=True)
                 command += " --resume"
                 result.seconds = last.seconds
@@ -202,6 +203,7 @@ class Job:
         if self.suite.counts:
             result.add_output(log.read_text(errors="replace"), self.suite.counts)
         if result.status == Status.STARTED:
+            misses = result.check_floors(self.suite.floors)
             result.conclude(has_succeeded)
-        if result.status == Status.FAILED:
-            result.reason = f"see {log}"
+            if result.status == Status.FAILED:
+                result.reason = "; ".join([*misses, f"see {log}"])

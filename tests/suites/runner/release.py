@@ -1,4 +1,4 @@
-"""`make suite NAME=release`: the entries of release.toml, all with one build."""
+"""The release gate and the periodic check: the entries of release.toml and periodic.toml, all with one build."""
 
 import hashlib
 import os
@@ -7,21 +7,24 @@ import shlex
 import subprocess
 import sys
 import tomllib
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from lib.checkout import REPOSITORY, Sources, current_sources, git
-from runner.job import BUILD_SECONDS, MAKE, OPTIONS, PLACES, Job, Request
+from runner.job import BUILD_SECONDS, MAKE, OPTIONS, PLACES, Job, Request, cached_digest
 from runner.processes import succeeds
 from runner.record import read_record
 from runner.results import Result, Status
 from runner.table import REFERENCE, Suite, Table, expand
 
-ENTRIES = REPOSITORY / "tests/suites/release.toml"
+GATE, PERIODIC = "release", "periodic"
+# By the names for `make suite`.
+CHECKS = {name: REPOSITORY / f"tests/suites/{name}.toml" for name in (GATE, PERIODIC)}
 # Git's patterns for the files that a result does not depend on. A pass stays true when its driver changes later.
 DRIVERS = (":!tests/suites",)
 MANUAL = (":!*.md", ":!docs/images")
-TEST_SCRIPTS = ("run", "test", "peers", "semver", "inline-exports", "check-packages")
+TEST_SCRIPTS = ("run", "test", "peers", "semver", "inline-exports", "check-packages", "check-portable")
 TESTS = (":!tests", ":!fuzz", ":!benches/portal", *(f":!.ci/{name}" for name in TEST_SCRIPTS))
 
 
@@ -29,24 +32,33 @@ TESTS = (":!tests", ":!fuzz", ":!benches/portal", *(f":!.ci/{name}" for name in 
 class Entry:
     suite: Suite
     assignments: dict[str, str]
+    # GATE or PERIODIC.
+    check: str
 
     @property
     def tests_build(self) -> bool:
         """Whether it is given the program or the packages. Other entries compile the sources themselves."""
-        return self.suite.uses("KELSON") or self.suite.uses("NEW")
+        return self.suite.uses("KELSON") or self.tests_packages
+
+    @property
+    def tests_packages(self) -> bool:
+        return self.suite.uses("NEW") or self.suite.uses("FILES")
 
     @property
     def digest(self) -> str:
         """Identifies the command before a machine's paths are inserted."""
-        return hashlib.sha256(f"{self.suite.command} {self.assignments}".encode()).hexdigest()
+        return hashlib.sha256(f"{self.suite.command} {self.assignments}{self.suite.floors or ''}".encode()).hexdigest()
 
 
 def read_entries(table: Table) -> dict[str, Entry]:
     entries = {}
-    for name, row in tomllib.loads(ENTRIES.read_text()).items():
-        suite = table.suites[row.pop("suite", name)]
-        assignments = {key: row.pop(key) for key in list(row) if key.isupper()}
-        entries[name] = Entry(replace(suite, name=name, **row), assignments)
+    for check, file in CHECKS.items():
+        for name, row in tomllib.loads(file.read_text()).items():
+            if name in entries:
+                sys.exit(f"{name} is in release.toml and in periodic.toml; give one of them another name")
+            suite = table.suites[row.pop("suite", name)]
+            assignments = {key: row.pop(key) for key in list(row) if key.isupper()}
+            entries[name] = Entry(replace(suite, name=name, **row), assignments, check)
     return entries
 
 
@@ -80,16 +92,23 @@ def with_assignments(variables: dict[str, str], assignments: dict[str, str]) -> 
 
 
 class Release:
-    def __init__(self, table: Table, request: Request) -> None:
+    def __init__(self, table: Table, request: Request, check: str = "") -> None:
+        """Has the entries of one check, or of both."""
         self.request = request
-        self.entries = read_entries(table)
+        entries = read_entries(table)
+        self.entries = {name: entry for name, entry in entries.items() if check in ("", entry.check)}
         self.selected = request.given.get("ONLY", "").replace(",", " ").split() or list(self.entries)
-        if unknown := [name for name in self.selected if name not in self.entries]:
-            sys.exit(f"tests/suites/release.toml has no entry {', '.join(unknown)}")
+        for name in self.selected:
+            if name not in entries:
+                sys.exit(f"tests/suites/{check or GATE}.toml has no entry {name}")
+            if name not in self.entries:
+                sys.exit(f"{name} is an entry of `make {entries[name].check}-check`")
         # These name folders that the user supplies. Any other variable could make an entry check less.
         inputs = {found["plain"] for need in table.needs.values() for found in REFERENCE.finditer(need.probe)}
-        if others := request.given.keys() - OPTIONS - PLACES - inputs - {"ONLY", "OLD"}:
-            sys.exit(f"leave out {', '.join(sorted(others))}: tests/suites/release.toml has the arguments of a release")
+        # make passes on the variables of its environment too.
+        inherited = os.environ.keys() & {*request.variables, "ARCHES", "PGO"}
+        if others := (request.given.keys() | inherited) - OPTIONS - PLACES - inputs - {"ONLY", "OLD"}:
+            sys.exit(f"leave out {', '.join(sorted(others))}, also in the environment: they would change the check")
 
         self.is_prebuilt = "PROGRAM" in request.given
         self.profile = "prebuilt" if self.is_prebuilt else request.given.get("PROFILE", "dist")
@@ -110,21 +129,28 @@ class Release:
         folder = shlex.quote(str(self.folder))
         # A peer that does not compile stops only its own entries, whose preparation tries again.
         peers = dict.fromkeys(f"{step} || true" for job in self.selected_jobs for step in job.peer_builds())
-        go_builds = [f"{MAKE} package-node", *peers]
+        version, native = self.request.variables["PACKAGE_VERSION"], self.request.variables["NATIVE"]
+        archive = f"kelson-{version}-linux-{native}.tar.gz"
+        arches = "amd64 arm64" if (self.profile, native) == ("dist", "amd64") else native
         return [
             # Packages of earlier versions would be taken for these.
-            f"rm -rf {target}/package",
+            f"rm -rf {target}/package {folder}/package {folder}/files",
             # Link-time optimisation uses one core. Go's compiler takes the idle time.
-            f"nice -n 19 bash -ec {shlex.quote('; '.join(go_builds))} &",
-            f"{MAKE} package PROFILE={self.profile}",
+            f"nice -n 19 bash -c {shlex.quote('; '.join(peers))} &",
+            f"{MAKE} release PROFILE={self.profile} ARCHES='{arches}'",
             "wait $!",
-            f"cp -R {target}/package {folder}",
-            f"cp {target}/{'debug' if self.profile == 'dev' else self.profile}/kelson {folder}/kelson.part",
+            f"cp -R {target}/package {folder}/package",
+            f"cp -R {target}/releases/{version} {folder}/files",
+            # The suites get the binary that users get.
+            f"tar -xzOf {folder}/files/{archive} --wildcards '*/bin/kelson' >{folder}/kelson.part",
+            f"chmod +x {folder}/kelson.part",
         ]
 
     def build(self) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         if commands := self.build_commands():
+            if not self.request.variables["PORTABLE"]:
+                sys.exit("the files of a release are built with compilers from conda-forge; install micromamba")
             log = self.folder / "build.log"
             try:
                 if not succeeds("\n".join(commands), os.environ, log, BUILD_SECONDS):
@@ -134,6 +160,19 @@ class Release:
             if product_digest() != self.product:
                 sys.exit("the sources have changed during the build")
             self.program.with_suffix(".part").rename(self.program)
+
+    @property
+    def files_digest(self) -> str:
+        """Identifies the bytes under test: all files of the release, or else the prebuilt program."""
+        file = self.program if self.is_prebuilt else self.folder / "files/SHA256SUMS"
+        return cached_digest(file) if self.program.exists() else ""
+
+    def obstacle(self, results: Iterable[Result]) -> str:
+        """Returns why the files may not be published although all entries of the gate have passed, or nothing."""
+        if others := [result.suite for result in results if result.program not in ("", self.files_digest)]:
+            names = " ".join(others)
+            return f'these have tested another build of the same sources; repeat them: AGAIN=1 ONLY="{names}"'
+        return "" if self.files_digest else "this machine has not built them; run the gate without ONLY"
 
 
 def require_commit() -> None:
@@ -147,6 +186,8 @@ class ReleaseJob(Job):
         own = {name: expand(value, request.variables) for name, value in entry.assignments.items()}
         if suite.uses("NEW"):
             own["NEW"] = str(release.folder / "package")
+        if suite.uses("FILES"):
+            own["FILES"] = str(release.folder / "files")
         # On the command line, ONLY selects entries. It is not for their drivers.
         variables = with_assignments(request.variables, own) | {"ONLY": own.get("ONLY", "")}
         variables["FIGURES"] = str(release.folder / suite.name)
@@ -155,7 +196,7 @@ class ReleaseJob(Job):
 
         if entry.tests_build:
             self.profile = release.profile
-        self.lacks_packages = suite.uses("NEW") and release.is_prebuilt
+        self.lacks_packages = entry.tests_packages and release.is_prebuilt
         self.entry = entry
         self.release = release
         self.content = self.content_with(release.product)
@@ -167,6 +208,9 @@ class ReleaseJob(Job):
         """An entry that is given the built program does not depend on the sources of cargo's tests."""
         suite = self.suite
         files = product
+        if self.entry.tests_packages:
+            # They follow the tutorials.
+            files += content_digest("docs/tutorials")
         if suite.tests_manual:
             files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
         elif suite.is_target or not self.entry.tests_build:
@@ -176,6 +220,7 @@ class ReleaseJob(Job):
     def new_result(self) -> Result:
         return replace(
             super().new_result(),
+            program=self.release.files_digest if self.entry.tests_build else "",
             content=self.content,
             changes="",
             entry=self.entry.digest,

@@ -1,4 +1,4 @@
-"""`make suite NAME=release` from outside, with a script in place of the compiled program."""
+"""The release gate and the periodic check from outside, with a script in place of the compiled program."""
 
 import re
 import shutil
@@ -6,12 +6,16 @@ import shutil
 from runner.run_test import TABLE, CheckoutTest
 
 PACKAGE = """
-package:
+PORTABLE := yes
+FOLDER = $(CARGO_TARGET_DIR)/releases/$(PACKAGE_VERSION)
+release: package-node
 \t@printf '<$(PROFILE)>' >>$(CACHE)/trace
-\t@mkdir -p $(CARGO_TARGET_DIR)/package
-\t@install -D program.sh $(PROGRAM)
-\t@echo ": built by $$$$" >>$(PROGRAM)
-compile compile-store package-node setup share-target:
+\t@mkdir -p $(CARGO_TARGET_DIR)/package $(FOLDER)
+\t@install -D program.sh $(CARGO_TARGET_DIR)/kelson/bin/kelson
+\t@echo ": built by $$$$" >>$(CARGO_TARGET_DIR)/kelson/bin/kelson
+\t@tar -C $(CARGO_TARGET_DIR) -czf $(FOLDER)/kelson-$(PACKAGE_VERSION)-linux-$(NATIVE).tar.gz kelson
+\t@cd $(FOLDER) && sha256sum *.tar.gz >SHA256SUMS
+package-node toolchain setup share-target:
 \t@:
 """
 PASS = "tests/suites/report.py totals 1 0"
@@ -23,6 +27,13 @@ command = '[ -d "$NEW" ]; {PASS}'
 [driver.measured]
 minutes = 1
 command = '"$KELSON"; echo "speed: 7 per second" | tests/suites/report.py figures /dev/stdin'
+
+[driver.faster]
+minutes = 1
+command = '''
+echo '{{"comparisons": [{{"workload": "put", "throughput_ratio": 4, "cpu_ratio": null}}]}}' >"$CACHE/store.json"
+tests/suites/report.py benchmark "$CACHE/store.json"; "$KELSON"
+'''
 
 [driver.compared]
 minutes = 1
@@ -36,16 +47,18 @@ command = 'echo "$KUBERNETES in $VERSION_PEERS<$ONLY>"; {PASS}'
 
 
 class ReleaseTest(CheckoutTest):
-    def define(self, *entries: str) -> str:
+    def define(self, *entries: str, check: str = "release") -> str:
+        self.name = check
         with (self.checkout / "Makefile").open("a") as makefile:
             makefile.write(PACKAGE)
         (self.checkout / "program.sh").write_text(f"#!/bin/sh\n{PASS}\n")
         (self.checkout / "tests/suites/suites.toml").write_text(TABLE + SUITES)
-        (self.checkout / "tests/suites/release.toml").write_text("\n".join(entries))
+        for name in ("release", "periodic"):
+            (self.checkout / f"tests/suites/{name}.toml").write_text("\n".join(entries) if name == check else "")
         return self.commit()[:8]
 
     def check(self, *arguments: str, succeeds: bool = True) -> str:
-        return self.make("suite", "NAME=release", *arguments, succeeds=succeeds)
+        return self.make("suite", f"NAME={self.name}", *arguments, succeeds=succeeds)
 
     def started(self, *arguments: str, succeeds: bool = True) -> list[str]:
         return re.findall(r"^running (\S+)", self.check(*arguments, succeeds=succeeds), re.MULTILINE)
@@ -54,7 +67,7 @@ class ReleaseTest(CheckoutTest):
         first = self.define("program = {}", "packaged = {}", 'pages = { suite = "program", tests_manual = true }')
         everything = ["program", "packaged", "pages"]
         self.assertEqual(self.started(), everything)
-        (self.cache / "target/dist/kelson").write_text("another clone's")
+        shutil.rmtree(self.cache / "target")
         (self.checkout / "tests/page.md").touch()
         self.commit()
         self.assertEqual(self.started(), ["pages"])
@@ -88,6 +101,14 @@ class ReleaseTest(CheckoutTest):
             self.assertEqual(self.started(), repeated)
         self.assertEqual(self.trace(), "<dist>")
 
+    def test_a_change_of_a_tutorial_repeats_the_entries_with_packages(self) -> None:
+        self.define("program = {}", "packaged = {}")
+        self.check()
+        (self.checkout / "docs/tutorials").mkdir(parents=True)
+        (self.checkout / "docs/tutorials" / "new.md").touch()
+        self.commit()
+        self.assertEqual(self.started(), ["packaged"])
+
     def test_entries_without_the_program_do_not_build_it(self) -> None:
         self.define("program = {}", "good = {}")
         self.assertIn("1 of 2 entries have passed", self.check("ONLY=good", succeeds=False))
@@ -95,14 +116,14 @@ class ReleaseTest(CheckoutTest):
         self.assertEqual(self.started(), ["program"])
 
     def test_other_arguments_repeat_an_entry(self) -> None:
-        self.define('good = { ARGS = "few" }')
+        self.define('good = { ARGS = "few" }', check="periodic")
         self.check()
-        (self.checkout / "tests/suites/release.toml").write_text('good = { ARGS = "all" }')
+        (self.checkout / "tests/suites/periodic.toml").write_text('good = { ARGS = "all" }')
         self.commit()
         self.assertEqual(self.started("KEEP=1"), ["good"])
 
     def test_passes_can_outlive_a_fix_but_figures_cannot(self) -> None:
-        self.define("program = {}", "measured = {}")
+        self.define("program = {}", "measured = {}", check="periodic")
         self.check()
         (self.checkout / "fix.rs").touch()
         self.commit()
@@ -122,7 +143,9 @@ class ReleaseTest(CheckoutTest):
 
         self.commit()
         shutil.rmtree(self.cache / "suites")
-        self.assertEqual(self.started(), ["good"])
+        output = self.check(succeeds=False)
+        self.assertEqual(re.findall(r"(?m)^running (\S+)", output), ["good"])
+        self.assertRegex(output, "2 of 2 entries have passed\nno files are approved")
 
     def test_it_goes_on_after_a_failure_and_repeats_only_that(self) -> None:
         self.define('any = { ONLY = "false" }', "good = {}")
@@ -137,7 +160,7 @@ class ReleaseTest(CheckoutTest):
         self.assertEqual(self.trace(), "<good>")
 
     def test_parts_add_up_and_have_their_own_variables(self) -> None:
-        self.define('versioned = { KUBERNETES = "1.34" }', "good = {}")
+        self.define('versioned = { KUBERNETES = "1.34" }', "good = {}", check="periodic")
         output = self.check("ONLY=versioned", succeeds=False)
         self.assertIn(f"1.34 in {self.cache}/peers/1.34<>", output)
         self.assertIn("ONLY leaves out these, which have not passed: good\n", output)
@@ -148,9 +171,54 @@ class ReleaseTest(CheckoutTest):
         self.assertIn("1 of 3 entries have passed", self.check(succeeds=False))
         self.assertEqual(self.last("suite", "status"), ["go", "not run"])
 
+    def test_a_ratio_below_its_floor_fails_the_gate(self) -> None:
+        self.define('faster = { floors = { "put: throughput" = 4, "lowest throughput" = 3 } }')
+        self.assertRegex(self.check(), r"faster +passed +3 of 3")
+        self.define('faster = { floors = { "put: throughput" = 4.5, "put: CPU" = 1 } }')
+        output = self.check(succeeds=False)
+        self.assertIn("put: throughput: 4.00 is below the floor of 4.5; put: CPU: not measured", output)
+
+    def test_only_files_that_have_passed_all_of_the_gate_are_approved(self) -> None:
+        approved = self.cache / "suites/approved"
+        self.define("program = {}", "good = {}")
+        self.check("ONLY=program", succeeds=False)
+        self.assertFalse(approved.exists())
+        self.check()
+        self.assertEqual(len(list(approved.glob("*.tar.gz"))), 1)
+        self.assertIn("no files are approved", self.check("PROFILE=release"))
+        self.assertFalse(approved.exists())
+
+        # The same sources, built again.
+        self.check()
+        shutil.rmtree(approved.resolve().parent)
+        self.assertIn('repeat them: AGAIN=1 ONLY="program"', self.check(succeeds=False))
+        self.assertFalse(approved.exists())
+        self.check("AGAIN=1", "ONLY=program")
+        self.assertTrue(approved.exists())
+
+        (self.checkout / "program.sh").write_text("#!/bin/sh\nexit 1\n")
+        self.assertIn("uncommitted changes", self.check(succeeds=False))
+        self.assertFalse(approved.is_symlink())
+        self.commit()
+        self.check(succeeds=False)
+        self.assertFalse(approved.is_symlink())
+
+    def test_the_gate_neither_keeps_earlier_passes_nor_waits_for_periodic_suites(self) -> None:
+        self.define("program = {}")
+        (self.checkout / "tests/suites/periodic.toml").write_text('any = { ONLY = "false" }')
+        self.commit()
+        self.assertIn("leave KEEP out", self.check("KEEP=1", succeeds=False))
+        self.assertIn("any is an entry of `make periodic-check`", self.check("ONLY=any", succeeds=False))
+        self.make("periodic-check", succeeds=False)
+        self.assertIn("the gate has passed", self.make("release-check"))
+
     def test_mistakes_are_refused(self) -> None:
         self.define("good = {}", "program = {}")
         self.assertIn("leave out ARGS", self.check("ARGS=--quick", succeeds=False))
+        self.assertIn("leave out PGO", self.check("PGO=", succeeds=False))
+        self.environment["KUBERNETES"] = "1.33"
+        self.assertIn("leave out KUBERNETES", self.check(succeeds=False))
+        del self.environment["KUBERNETES"]
         self.assertIn("no entry god", self.check("ONLY=god", succeeds=False))
         (self.checkout / "program.sh").unlink()
         self.assertIn("uncommitted changes", self.check(succeeds=False))

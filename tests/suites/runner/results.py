@@ -52,6 +52,8 @@ class Result:
     version: str = ""
     machine: str = ""
     figures: list[dict[str, Any]] = field(default_factory=list)
+    # How many times Kelson is better than the peer, by name.
+    ratios: dict[str, float] = field(default_factory=dict)
     # SVG documents by file name.
     plots: dict[str, str] = field(default_factory=dict)
 
@@ -74,6 +76,8 @@ class Result:
         for line in map(json.loads, report.splitlines()):
             if "figure" in line:
                 self.figures.append(line["figure"])
+            elif "ratios" in line:
+                self.ratios |= line["ratios"]
             elif "plot" in line:
                 self.plots |= line["plot"]
             else:
@@ -92,6 +96,19 @@ class Result:
 
         self.passed += count("checked") - count("failed")
         self.failed += count("failed")
+
+    def check_floors(self, floors: dict[str, float]) -> list[str]:
+        """Adds a check for each floor, and describes those that fail. A ratio that was not measured fails."""
+        misses = [
+            f"{name}: {self.ratios[name]:.2f} is below the floor of {floor:g}"
+            if name in self.ratios
+            else f"{name}: not measured"
+            for name, floor in floors.items()
+            if not self.ratios.get(name, 0) >= floor
+        ]
+        self.passed += len(floors) - len(misses)
+        self.failed += len(misses)
+        return misses
 
     def conclude(self, has_succeeded: bool) -> None:
         if not has_succeeded:

@@ -36,6 +36,8 @@ class Suite:
     tests_manual: bool = False
     without_checks: str = ""
     counts: dict[str, str] = field(default_factory=dict)
+    # Only entries of release.toml have these.
+    floors: dict[str, float] = field(default_factory=dict)
 
     def uses(self, variable: str) -> bool:
         return variable in re.findall(r"\$\{?([A-Z_]+)", self.command)

@@ -14,7 +14,7 @@ from types import ModuleType
 from unittest import mock
 
 from lib.checkout import REPOSITORY
-from runner.release import ENTRIES, read_entries
+from runner.release import CHECKS, GATE, read_entries
 from runner.results import Result
 from runner.table import TABLE, expand, read_table
 
@@ -23,11 +23,11 @@ SUITES = TABLE.parent
 NO_LONG_CHECKS = {
     *("run", "help", "install", "package", "package-node", "envtest-assets", "release", "released"),
     *("editor", "screenshots", "vectors", "languages", "generate", "lint", "manual", "suite", "release-check"),
-    *("measurements", "command-reference", "upstream-changes"),
+    *("periodic-check", "measurements", "command-reference", "upstream-changes"),
     # It needs the internet, so the workflow that publishes a release runs it.
     "advisories",
     # `test-long` and `benchmarks` include these.
-    *("test-slow", "bench"),
+    *("test-slow", "loom", "bench"),
 }
 
 
@@ -58,8 +58,13 @@ class TableTest(unittest.TestCase):
 
     def test_a_release_lacks_no_long_target(self) -> None:
         targets = set(re.findall(r"^make (\S+)$", make("help"), re.MULTILINE))
-        covered = {row.get("suite", name) for name, row in tomllib.loads(ENTRIES.read_text()).items()}
+        entries = [entry for file in CHECKS.values() for entry in tomllib.loads(file.read_text()).items()]
+        covered = {row.get("suite", name) for name, row in entries}
         self.assertEqual(targets - NO_LONG_CHECKS, covered)
+
+    def test_each_benchmark_of_the_gate_has_a_floor(self) -> None:
+        gate = [entry.suite for entry in read_entries(read_table()).values() if entry.check == GATE]
+        self.assertEqual([suite.name for suite in gate if suite.uses("FIGURES") and not suite.floors], [])
 
     def test_the_variables_of_a_release_have_an_effect(self) -> None:
         for name, entry in read_entries(read_table()).items():
@@ -86,9 +91,10 @@ class TableTest(unittest.TestCase):
         printed = make(
             "-n", "suite", f"NAME={names}", "REAL=1", "KUBERNETES=1.34", "MOBY=a", "CSI_DRIVER=a", "NEW=a", "OLD=a"
         )
-        release = make("-n", "suite", "NAME=release", "MOBY=a", "CSI_DRIVER=a")
-        self.assertEqual(re.findall(r"(?m)^make .* (build|compile|package)(?: |$)", release), ["package"])
-        printed += release
+        for check in CHECKS:
+            commands = make("-n", "suite", f"NAME={check}", "MOBY=a", "CSI_DRIVER=a")
+            self.assertEqual(re.findall(r"(?m)^make .* (build|compile|package|release)(?: |$)", commands), ["release"])
+            printed += commands
         printed = re.sub(r"\$\(find .*\)", "kelson.deb", printed).replace("\\\n", "")
 
         for suite in drivers:

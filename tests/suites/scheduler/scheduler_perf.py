@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -14,7 +15,7 @@ from kubernetes.integration import WITH_STORE, CombinedPackage
 from kubernetes.integration_sources import KUBERNETES
 from lib.checkout import build_id
 from lib.control_plane import isolated, link_programs
-from lib.figures import report_figure, report_plot
+from lib.figures import report_figure, report_plot, report_ratios
 from lib.go_modules import Workspace
 from lib.outcomes import report_totals, rows
 from lib.releases import UPSTREAM
@@ -127,6 +128,8 @@ def main() -> bool:
     ratios = summary(comparisons)
     for what, value in ratios.items():
         report_figure(what, value)
+    rates = [one.ratio for one in comparisons]
+    report_ratios({"median throughput": statistics.median(rates), "lowest throughput": min(rates)})
     ending = "\n".join(["", "~: the rest of the backlog was extrapolated at the time cap", *notes, ""])
     table = [HEADING, *(f"{one.row()}  {one.size}" for one in comparisons), *map(": ".join, ratios.items()), ending]
     (bench.folder / "table.txt").write_text("\n".join(table))

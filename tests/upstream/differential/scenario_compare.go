@@ -265,6 +265,8 @@ func scenarioCircumstances(d difference, steps []string, seed uint64, expected, 
 	case (strings.Contains(d.signature, "PodDisruptionBudget") || strings.Contains(d.signature, "FailedCreate from statefulset") ||
 		isRefusedEviction(d)) && strings.Contains(strings.Join(steps, ""), `"app":null`):
 		return " (a pod has lost its label)"
+	case strings.Contains(d.signature, "PodDisruptionBudget") && blockedScalePattern.MatchString(strings.Join(steps, "")):
+		return " (a scale without new pods was handed over)"
 	case strings.Contains(d.signature, "SuccessfulUpdate") && strings.Contains(strings.Join(steps, ""), `"whenDeleted":"Delete"`):
 		return " (owns its claims)"
 	case strings.Contains(d.signature, "changes metadata.ownerReferences of") && handsOverLateDependent(steps):
@@ -296,6 +298,7 @@ var (
 	pausedRecreatePattern = regexp.MustCompile(`(?s)"revisionHistoryLimit":0,.*"type":"Recreate".*"image".*"paused":true`)
 	completionPattern     = regexp.MustCompile(`Progressing\.(reason = "NewReplicaSetAvailable"|message = .*successfully progressed)`)
 	refusedStatusPattern  = regexp.MustCompile(`(?s)refuse-first/.*"resources":\["deployments/status"\].*"image":"app:broken"`)
+	blockedScalePattern   = regexp.MustCompile(`(?s)"status":"False","type":"Ready"}]}}.*/statefulsets/\w+/scale.*the hand-over`)
 	unreadyPodEndPattern  = regexp.MustCompile(`(?s)"status":"False","type":"Ready"}]}}.*"phase":"(Succeeded|Failed)"`)
 )
 

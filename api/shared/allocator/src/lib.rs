@@ -28,6 +28,26 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[unsafe(link_section = ".init_array")]
 static BEFORE_MAIN: extern "C" fn() = reserve;
 
+/// Before any thread starts, since glibc reads the limit only once.
+#[cfg(target_env = "gnu")]
+#[used]
+#[unsafe(link_section = ".init_array")]
+static LIMIT_ARENAS: extern "C" fn() = limit_arenas;
+
+/// RocksDB allocates from glibc, whose default is eight arenas for each core. Each of them comes to keep about 8 MiB
+/// that memtables have freed. With one for each core, threads that run at the same time still rarely share one.
+#[cfg(target_env = "gnu")]
+extern "C" fn limit_arenas() {
+    // SAFETY: the functions read the environment and the number of cores, and write an option of glibc's allocator; no
+    // other thread exists before `main`.
+    unsafe {
+        if libc::getenv(c"MALLOC_ARENA_MAX".as_ptr()).is_null() {
+            let cores = libc::sysconf(libc::_SC_NPROCESSORS_ONLN);
+            libc::mallopt(libc::M_ARENA_MAX, libc::c_int::try_from(cores).unwrap_or(0));
+        }
+    }
+}
+
 /// Memory that the allocator uses first, in bytes; a multiple of 32 MiB. It has small pages: a small store or cluster
 /// touches about a third of it, and would take all of it in huge ones. Growing on small pages halves the throughput of
 /// puts, because each page is cleared at its first use.
@@ -69,4 +89,34 @@ const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
 pub fn keep_what_is_freed() {
     // SAFETY: the function writes one of the allocator's own options, which any thread reads at any time.
     unsafe { mi_option_set(PURGE_DELAY, -1) }
+}
+
+#[cfg(all(test, target_env = "gnu"))]
+mod tests {
+    use std::sync::Barrier;
+
+    #[test]
+    fn threads_share_one_arena_of_glibc_for_each_core() {
+        // SAFETY: the function takes a number only.
+        let cores = usize::try_from(unsafe { libc::sysconf(libc::_SC_NPROCESSORS_ONLN) }).unwrap();
+        let all_have_allocated = Barrier::new(3 * cores);
+        std::thread::scope(|scope| {
+            for _ in 0..3 * cores {
+                scope.spawn(|| {
+                    // SAFETY: the block is freed once.
+                    unsafe { libc::free(std::hint::black_box(libc::malloc(64 << 10))) };
+                    all_have_allocated.wait();
+                });
+            }
+        });
+        let mut report = vec![0_u8; (64 << 10) * cores];
+        // SAFETY: the stream writes within the buffer, and is closed before that is read.
+        unsafe {
+            let stream = libc::fmemopen(report.as_mut_ptr().cast(), report.len(), c"w".as_ptr());
+            libc::malloc_info(0, stream);
+            libc::fclose(stream);
+        }
+        let arenas = String::from_utf8(report).unwrap().matches("<heap nr=").count();
+        assert!((1..=cores).contains(&arenas), "{arenas} arenas on {cores} cores");
+    }
 }

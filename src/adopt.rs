@@ -60,6 +60,6 @@ pub async fn run(flags: AdoptFlags) -> Result<()> {
         return adopt::on_machine(request).await;
     }
     let ssh = ssh.into();
-    adopt::run(AdoptOptions { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, accept, host, ssh })
-        .await
+    let options = AdoptOptions { machine, dry_run, revert, ready_timeout, max_pause, ignore_clients, host, ssh };
+    adopt::run_accepting(options, accept).await
 }

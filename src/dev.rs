@@ -136,12 +136,11 @@ pub async fn run(options: DevOptions) -> Result<()> {
         nodes: node_count,
         version,
         pki: &folder.path().join("pki"),
-        tls_sans: options.tls_san,
         api_server: &|usual| kelson_kube::Config { compaction_interval, ..flagged.api_server(usual) },
         controllers: flagged.controller_features(FeatureGates::new(version.minor, &[].into())?),
         scheduler: options.components.scheduler(version.minor)?,
     };
-    let mut cluster = EmbeddedCluster::start(&store, api_listener, settings).await?;
+    let mut cluster = EmbeddedCluster::start_with_names(&store, api_listener, settings, options.tls_san).await?;
     let api_url = cluster.url.clone();
     let certificates = &cluster.certificates;
     let own = folder.path().join("kubeconfig");

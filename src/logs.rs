@@ -71,7 +71,7 @@ pub async fn run(options: &Logs) -> Result<()> {
         }
         LogTable::of(&response)?
     } else {
-        let answer = kelson_region::logs::query(options.data_dir.as_deref(), group, cluster, &query)?;
+        let answer = kelson_region::logs::query_in_group(options.data_dir.as_deref(), group, cluster, &query)?;
         if is_json {
             return output::print_json(&analytics::response(&answer));
         }

@@ -153,7 +153,6 @@ impl TestClusterBuilder {
             nodes: self.nodes,
             version,
             pki: &folder.path().join("pki"),
-            tls_sans: Vec::new(),
             api_server: &|usual| kelson_kube::Config {
                 features,
                 runtime_config: apis.clone(),

@@ -117,7 +117,10 @@ pub async fn run(server: Server) -> Result<()> {
         Some(ServerCommand::Rotate(flags)) => keys::rotate(&admin, flags).await?,
         Some(ServerCommand::RetireKeys(flags)) => keys::retire(&admin, flags).await?,
         Some(ServerCommand::ImportCa(files)) => keys::import_ca(&dir, &files)?,
-        Some(ServerCommand::Upgrade(flags)) => Box::pin(kelson_install::upgrade::run((*flags).into(), &dir)).await?,
+        Some(ServerCommand::Upgrade(flags)) => {
+            let empty_dirs = flags.empty_dirs();
+            Box::pin(kelson_install::upgrade::run_with((*flags).into(), empty_dirs, &dir)).await?;
+        }
         Some(ServerCommand::Backup) => println!("{}", admin.back_up().await?),
         Some(ServerCommand::Backups { location, output }) => backup::list(&location, &dir, output).await?,
         Some(ServerCommand::Restore(flags)) => backup::restore(flags, &dir).await?,

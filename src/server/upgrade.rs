@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use kelson_install::Destination;
-use kelson_install::upgrade::UpgradeOptions;
+use kelson_install::upgrade::{EmptyDirs, UpgradeOptions};
 use kelson_kube::KubernetesVersion;
 use kelson_process::interval;
 
@@ -65,6 +65,12 @@ pub struct UpgradeFlags {
     ssh: SshFlags,
 }
 
+impl UpgradeFlags {
+    pub(super) fn empty_dirs(&self) -> EmptyDirs {
+        if self.delete_emptydir_data { EmptyDirs::Delete } else { EmptyDirs::Refuse }
+    }
+}
+
 impl From<UpgradeFlags> for UpgradeOptions {
     fn from(flags: UpgradeFlags) -> UpgradeOptions {
         UpgradeOptions {
@@ -77,7 +83,6 @@ impl From<UpgradeFlags> for UpgradeOptions {
             skip: flags.skip,
             no_drain: flags.no_drain,
             evict_bare_pods: flags.evict_bare_pods,
-            delete_emptydir_data: flags.delete_emptydir_data,
             drain_timeout: flags.drain_timeout,
             ready_timeout: flags.ready_timeout,
             no_backup: flags.no_backup,

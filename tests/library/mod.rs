@@ -119,7 +119,6 @@ fn no_cycle_of_references_keeps_the_store_in_memory() {
             nodes: 1,
             version: kelson_kube::KubernetesVersion::NEWEST,
             pki: folder.path(),
-            tls_sans: Vec::new(),
             api_server: &|usual| usual,
             controllers: kelson_programs::standalone::controller_features(kelson_kube::Config::default().features),
             scheduler: Default::default(),

@@ -36,8 +36,6 @@ pub struct ClusterSettings<'a> {
     pub version: KubernetesVersion,
     /// Folder of the certificates.
     pub pki: &'a Path,
-    /// Additional host names and addresses in the API server's certificate.
-    pub tls_sans: Vec<String>,
     /// Changes the usual settings of the API server. The nodes follow its feature gates.
     pub api_server: &'a dyn Fn(kelson_kube::Config) -> kelson_kube::Config,
     pub controllers: kelson_controllers::Features,
@@ -60,9 +58,19 @@ pub struct EmbeddedCluster {
 impl EmbeddedCluster {
     /// Starts all components. It moves an existing cluster to the version of `settings`, which cannot be undone.
     pub async fn start(store: &StoreServer, listener: TcpListener, settings: ClusterSettings<'_>) -> Result<Self> {
+        Self::start_with_names(store, listener, settings, Vec::new()).await
+    }
+
+    /// As [`EmbeddedCluster::start`], with further host names and addresses in the API server's certificate.
+    pub async fn start_with_names(
+        store: &StoreServer,
+        listener: TcpListener,
+        settings: ClusterSettings<'_>,
+        names: Vec<String>,
+    ) -> Result<Self> {
         let address = listener.local_addr()?;
         let advertise = SocketAddr::new(listen::reachable(address.ip()), address.port());
-        let certificates = Certificates::open(settings.pki, address)?.with_names(settings.tls_sans);
+        let certificates = Certificates::open(settings.pki, address)?.with_names(names);
         let version = KubernetesVersion::of_cluster(&*store.local, Some(settings.version)).await?;
         let usual_gates = FeatureGates::new(version.minor, &[].into())?;
 

@@ -26,6 +26,12 @@ pub struct StoreServer {
 }
 
 impl StoreServer {
+    /// The options of the store of a cluster on disk with so many simulated nodes.
+    #[deprecated(note = "use `quota_for`")]
+    pub fn options_for(nodes: u32) -> ServerOptions {
+        ServerOptions { quota_bytes: Self::quota_for(nodes), ..ServerOptions::default() }
+    }
+
     /// The default quota of a cluster on disk with so many simulated nodes, in bytes.
     pub fn quota_for(nodes: u32) -> i64 {
         store_quota::DEFAULT_BYTES.max(i64::from(nodes) * QUOTA_PER_NODE)

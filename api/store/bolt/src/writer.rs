@@ -4,6 +4,7 @@
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 
 use crate::Error;
@@ -36,7 +37,8 @@ impl Front {
 
 enum Output {
     File(File),
-    Stream(Box<dyn Write + Send + Sync>),
+    /// Without the wrapper the released [`Writer`] would lose two auto traits. A pass that is cut short is invalid.
+    Stream(AssertUnwindSafe<Box<dyn Write + Send + Sync>>),
 }
 
 impl Write for Output {
@@ -139,7 +141,7 @@ impl Writer {
     /// # Errors
     /// As [`Writer::new`].
     pub fn measuring(path: impl Into<PathBuf>) -> Result<Writer, Error> {
-        Writer::begin(Output::Stream(Box::new(io::sink())), path.into(), &[])
+        Writer::begin(Output::Stream(AssertUnwindSafe(Box::new(io::sink()))), path.into(), &[])
     }
 
     /// Starts a pass that writes the file to `stream` in order. The result is valid only if [`Writer::finish_pass`]
@@ -152,7 +154,7 @@ impl Writer {
         front: &Front,
         path: impl Into<PathBuf>,
     ) -> Result<Writer, Error> {
-        Writer::begin(Output::Stream(stream), path.into(), &front.pages)
+        Writer::begin(Output::Stream(AssertUnwindSafe(stream)), path.into(), &front.pages)
     }
 
     fn begin(output: Output, path: PathBuf, front: &[u8]) -> Result<Writer, Error> {

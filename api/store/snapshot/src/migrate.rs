@@ -36,7 +36,12 @@ pub fn from_directory(from: &Path, wal_dir: Option<&Path>, config: Config, disca
 }
 
 /// Copies a running etcd at one revision.
-pub async fn from_running(
+pub async fn from_running(etcd: &StoreConnection, config: Config, discard_v2_keys: bool) -> Result<()> {
+    from_running_with(etcd, config, discard_v2_keys, false).await
+}
+
+/// As [`from_running`]. With `discard_auth` it copies only the keys if etcd refuses a snapshot.
+pub async fn from_running_with(
     etcd: &StoreConnection,
     config: Config,
     discard_v2_keys: bool,

@@ -16,7 +16,20 @@ use kelson_process::folder;
 ///
 /// # Errors
 /// If there is no such cluster, or what is wrong with the query.
-pub fn query(data_dir: Option<&Path>, group: Option<&str>, cluster: Option<&str>, query: &str) -> Result<Answer> {
+pub fn query(data_dir: Option<&Path>, cluster: Option<&str>, query: &str) -> Result<Answer> {
+    query_in_group(data_dir, None, cluster, query)
+}
+
+/// As [`query`], among the clusters of a resource group.
+///
+/// # Errors
+/// Those of [`query`].
+pub fn query_in_group(
+    data_dir: Option<&Path>,
+    group: Option<&str>,
+    cluster: Option<&str>,
+    query: &str,
+) -> Result<Answer> {
     let (id, folder) = find(data_dir, group, cluster)?;
     if local::reads_objects(query.as_bytes()) {
         local::demand_objects(&folder.join(".."));

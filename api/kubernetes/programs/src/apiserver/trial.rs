@@ -8,12 +8,23 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow};
 pub use kelson_generic::egress::ProxyVariables;
 use kelson_generic::egress::Routing;
-use kelson_kube::{Config, Gateway};
+use kelson_kube::{Config, Gateway, User};
+use kelson_wire::kube::Client;
 use kelson_wire::model::ModelStore;
 
 use super::{ProgramName, certificates, features, settings, validate};
 use crate::flags::values::FlagValues;
 use crate::flags::{commandline, log, warnings};
+
+/// An API server in this process.
+#[non_exhaustive]
+pub struct ApiTrial {
+    /// Flags and gates without effect.
+    pub warnings: Vec<String>,
+    /// An administrator's client.
+    pub client: Client,
+    pub store: ModelStore,
+}
 
 /// Checks the flags without their files. Returns warnings about flags and gates without effect.
 pub fn check_flags(arguments: &[String]) -> Result<Vec<String>> {
@@ -29,8 +40,9 @@ pub fn check_flags(arguments: &[String]) -> Result<Vec<String>> {
 /// `audit_log` takes the place of `--audit-log-path`.
 ///
 /// # Errors
-/// Those with which a real start would end after [`check_flags`], apart from its port and its store.
-pub async fn start(arguments: &[String], audit_log: &Path) -> Result<()> {
+/// Those with which a real start would end, apart from its port and its store.
+pub async fn start(arguments: &[String], audit_log: &Path) -> Result<ApiTrial> {
+    let warnings = check_flags(arguments)?;
     let values = parse(arguments)?;
     let mut config = config(&values)?;
     // Without this flag, a certificate would be written.
@@ -42,8 +54,11 @@ pub async fn start(arguments: &[String], audit_log: &Path) -> Result<()> {
         audit.log_path = audit_log.into();
     }
     let options = settings::options(&values, config.advertise)?;
-    Routing::Isolated.scope(Gateway::start_with_options(Arc::new(ModelStore::new()), config, options)).await?;
-    Ok(())
+    let store = ModelStore::new();
+    let gateway =
+        Routing::Isolated.scope(Gateway::start_with_options(Arc::new(store.clone()), config, options)).await?;
+    let client = Client::new(gateway.transport(User::new("trial", &["system:masters"])), "trial");
+    Ok(ApiTrial { warnings, client, store })
 }
 
 pub(crate) fn parse(arguments: &[String]) -> Result<FlagValues> {

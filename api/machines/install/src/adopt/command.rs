@@ -24,19 +24,23 @@ pub struct AdoptOptions {
     pub ready_timeout: Duration,
     pub max_pause: Duration,
     pub ignore_clients: bool,
-    pub accept: Vec<Risk>,
     pub host: Vec<(String, Destination)>,
     pub ssh: SshOptions,
 }
 
 /// Adopts a cluster, or gives it back.
-#[inline(never)]
 pub fn run(options: AdoptOptions) -> LocalBoxFuture<'static, Result<()>> {
+    run_accepting(options, Vec::new())
+}
+
+/// As [`run`], but the `accepted` risks do not block the adoption.
+#[inline(never)]
+pub fn run_accepting(options: AdoptOptions, accepted: Vec<Risk>) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let bundle = Bundle::of_this_program()?;
         let mut cluster = ControlPlane::default();
         let ended = match cluster.survey(&options, &bundle).await {
-            Ok(()) => cluster.change(&options).await,
+            Ok(()) => cluster.change(&options, &accepted).await,
             failed => failed,
         };
         // Without the lock, another command may be using the copy.
@@ -96,7 +100,7 @@ impl ControlPlane {
         Ok(())
     }
 
-    async fn change(&self, options: &AdoptOptions) -> Result<()> {
+    async fn change(&self, options: &AdoptOptions, accepted: &[Risk]) -> Result<()> {
         let records = self.facts.iter().filter_map(|facts| facts.record.as_ref());
         let recorded = records.max_by_key(|record| record.phase);
         let phase = recorded.map(|record| record.phase);
@@ -115,7 +119,7 @@ impl ControlPlane {
             return Ok(());
         }
         if !options.revert {
-            self.report(phase, &options.accept).await?;
+            self.report(phase, accepted).await?;
         }
         if options.dry_run {
             return Ok(());

@@ -32,5 +32,5 @@ mod steps;
 mod tests;
 
 pub use agent::on_machine;
-pub use command::{AdoptOptions, run};
+pub use command::{AdoptOptions, run, run_accepting};
 pub use protocol::Risk;

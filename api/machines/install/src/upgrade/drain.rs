@@ -12,7 +12,7 @@ use kelson_wire::kube::{Gvr, ListParams, PatchKind};
 use kelson_wire::url::{field_equals, format_url};
 use serde::de::IgnoredAny;
 
-use super::options::UpgradeOptions;
+use super::options::{EmptyDirs, UpgradeOptions};
 use crate::remote::cluster::{API_PATIENCE, ClusterApi, retry};
 
 /// Cordons a node unless it is cordoned, or ends a cordon that an upgrade has set.
@@ -38,11 +38,11 @@ pub async fn pods_on(api: &ClusterApi, node: &str) -> Result<Vec<Pod>> {
 }
 
 /// Refuses a drain that would lose pods or their data without the user's consent, as `kubectl drain` does.
-pub async fn check_losses(api: &ClusterApi, node: &str, options: &UpgradeOptions) -> Result<()> {
-    refuse_losses(&retry(API_PATIENCE, async || pods_on(api, node).await).await?, options)
+pub async fn check_losses(api: &ClusterApi, node: &str, options: &UpgradeOptions, empty_dirs: EmptyDirs) -> Result<()> {
+    refuse_losses(&retry(API_PATIENCE, async || pods_on(api, node).await).await?, options, empty_dirs)
 }
 
-fn refuse_losses(pods: &[Pod], options: &UpgradeOptions) -> Result<()> {
+fn refuse_losses(pods: &[Pod], options: &UpgradeOptions, empty_dirs: EmptyDirs) -> Result<()> {
     let mut bare = Vec::new();
     let mut with_data = Vec::new();
     for pod in pods.iter().filter(|pod| pod.metadata().deletion_timestamp().is_none()) {
@@ -52,7 +52,7 @@ fn refuse_losses(pods: &[Pod], options: &UpgradeOptions) -> Result<()> {
             // These pods are not evicted. A mirror pod has its Node as controller.
             Some(owner) if matches!(owner.kind(), "DaemonSet" | "Node") => {}
             None if !options.evict_bare_pods => bare.push(name),
-            Some(_) if !options.delete_emptydir_data && has_empty_dir(pod) => with_data.push(name),
+            Some(_) if empty_dirs == EmptyDirs::Refuse && has_empty_dir(pod) => with_data.push(name),
             _ => {}
         }
     }
@@ -98,16 +98,16 @@ mod tests {
 
     #[test]
     fn a_drain_deletes_empty_dirs_only_on_request() {
-        for (owner, volume, delete_emptydir_data, is_allowed) in [
-            ("ReplicaSet", "emptyDir", false, false),
-            ("ReplicaSet", "emptyDir", true, true),
-            ("ReplicaSet", "configMap", false, true),
-            ("DaemonSet", "emptyDir", false, true),
+        for (owner, volume, empty_dirs, is_allowed) in [
+            ("ReplicaSet", "emptyDir", EmptyDirs::Refuse, false),
+            ("ReplicaSet", "emptyDir", EmptyDirs::Delete, true),
+            ("ReplicaSet", "configMap", EmptyDirs::Refuse, true),
+            ("DaemonSet", "emptyDir", EmptyDirs::Refuse, true),
         ] {
             let metadata = json!({"ownerReferences": [{"kind": owner, "controller": true}]});
             let pod = Pod::from(json!({"metadata": metadata, "spec": {"volumes": [{volume: {}}]}}));
-            let options = UpgradeOptions { delete_emptydir_data, ..UpgradeOptions::default() };
-            assert_eq!(refuse_losses(&[pod], &options).is_ok(), is_allowed, "{owner} with {volume}");
+            let options = UpgradeOptions::default();
+            assert_eq!(refuse_losses(&[pod], &options, empty_dirs).is_ok(), is_allowed, "{owner} with {volume}");
         }
     }
 }

@@ -33,12 +33,13 @@ use crate::remote::machine::{ClusterLock, check_distinct};
 use crate::remote::packages::{PackageKind, Packages, Release};
 use crate::remote::{CONCURRENCY, step};
 use one_machine::MachineUpgrade;
-pub use options::UpgradeOptions;
+pub use options::{EmptyDirs, UpgradeOptions};
 use survey::{KUBERNETES_PATH, MOVE_CHECK_PATH, Target, check_kubelet};
 
 struct ClusterUpgrade {
     api: ClusterApi,
     options: UpgradeOptions,
+    empty_dirs: EmptyDirs,
     lock: ClusterLock,
     targets: Vec<Target>,
     /// The Kubernetes version to which the cluster has yet to move.
@@ -56,10 +57,15 @@ enum Pass {
 
 /// Prints the plan and carries it out. `dir` has the default kubeconfig if this machine is a server.
 pub async fn run(options: UpgradeOptions, dir: &DataDir) -> Result<()> {
+    run_with(options, EmptyDirs::Refuse, dir).await
+}
+
+/// As [`run`], which refuses to delete `emptyDir` volumes.
+pub async fn run_with(options: UpgradeOptions, empty_dirs: EmptyDirs, dir: &DataDir) -> Result<()> {
     let plan = async {
         let packages = Packages::read(&options.packages)?;
         let (api, status) = connect(&options, dir).await?;
-        ClusterUpgrade::plan(options, &packages, api, status).await
+        ClusterUpgrade::plan(options, empty_dirs, &packages, api, status).await
     };
     let mut upgrade = plan.await.map_err(|error| anyhow!("{error:#}\nnothing was changed"))?;
     upgrade.print_table();
@@ -108,6 +114,7 @@ async fn check_move(api: &ClusterApi, version: Release) -> Result<()> {
 impl ClusterUpgrade {
     async fn plan(
         mut options: UpgradeOptions,
+        empty_dirs: EmptyDirs,
         packages: &Packages,
         api: ClusterApi,
         status: ClusterStatus,
@@ -121,7 +128,7 @@ impl ClusterUpgrade {
         let lock = targets.first().context("the cluster has no servers")?.machine.lock().await?;
 
         let inspections = targets.iter_mut().map(async |target| {
-            let inspected = target.inspect(&api, packages, &options).await;
+            let inspected = target.inspect(&api, packages, &options, empty_dirs).await;
             inspected.err().map(|error| format!("{}: {error:#}", target.machine.name))
         });
         let findings = stream::iter(inspections).buffered(CONCURRENCY).filter_map(std::future::ready);
@@ -162,7 +169,7 @@ impl ClusterUpgrade {
         }
 
         targets.sort_by_key(|target| target.candidate(&status).rank());
-        let upgrade = ClusterUpgrade { api, options, lock, targets, move_to, needs_backup };
+        let upgrade = ClusterUpgrade { api, options, empty_dirs, lock, targets, move_to, needs_backup };
         upgrade.try_packages(wanted).await?;
         println!("Kubernetes {present}{}", move_to.map(|wanted| format!(" moves to {wanted}")).unwrap_or_default());
         Ok(upgrade)
@@ -241,8 +248,8 @@ impl ClusterUpgrade {
             let upgraded = self.targets.iter().filter(|other| other.spent.is_some());
             let upgraded = upgraded.map(|other| other.machine.name.as_str()).collect();
             let changes_kubernetes = target.is_behind && self.move_to.is_none();
-            let ClusterUpgrade { api, options, lock, .. } = &*self;
-            let upgrade = MachineUpgrade { api, options, lock, target, upgraded, changes_kubernetes };
+            let ClusterUpgrade { ref api, ref options, empty_dirs, ref lock, .. } = *self;
+            let upgrade = MachineUpgrade { api, options, empty_dirs, lock, target, upgraded, changes_kubernetes };
             let ended = upgrade.run(&packages).await;
 
             let target = &mut self.targets[index];

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use kelson_process::progress::during;
 
 use super::drain;
-use super::options::UpgradeOptions;
+use super::options::{EmptyDirs, UpgradeOptions};
 use super::survey::{Target, kubernetes_version};
 use super::workloads::Workloads;
 use crate::remote::cluster::{API_PATIENCE, ClusterApi, check_servers, is_ready, retry};
@@ -15,6 +15,7 @@ use crate::remote::step;
 pub struct MachineUpgrade<'a> {
     pub api: &'a ClusterApi,
     pub options: &'a UpgradeOptions,
+    pub empty_dirs: EmptyDirs,
     pub lock: &'a ClusterLock,
     pub target: &'a Target,
     /// The nodes that this command has upgraded.
@@ -75,7 +76,7 @@ impl MachineUpgrade<'_> {
         if self.target.facts.is_unfinished && !self.target.node.as_ref().is_some_and(is_ready) {
             return Ok(());
         }
-        drain::check_losses(self.api, name, self.options).await?;
+        drain::check_losses(self.api, name, self.options, self.empty_dirs).await?;
         drain::evict(self.api, name, self.options.drain_timeout).await
     }
 

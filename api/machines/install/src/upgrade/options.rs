@@ -19,11 +19,18 @@ pub struct UpgradeOptions {
     pub skip: Vec<String>,
     pub no_drain: bool,
     pub evict_bare_pods: bool,
-    pub delete_emptydir_data: bool,
     pub drain_timeout: Duration,
     pub ready_timeout: Duration,
     pub no_backup: bool,
     pub restart_command: Option<String>,
     pub host: Vec<(String, Destination)>,
     pub ssh: SshOptions,
+}
+
+/// What a drain does if a pod has an `emptyDir` volume.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum EmptyDirs {
+    Refuse,
+    Delete,
 }

@@ -11,7 +11,7 @@ use kelson_server::ClusterStatus;
 use kelson_server::cordon::has_own_cordon;
 
 use super::drain;
-use super::options::UpgradeOptions;
+use super::options::{EmptyDirs, UpgradeOptions};
 use super::order::Candidate;
 use crate::remote::cluster::{ClusterApi, is_ready};
 use crate::remote::machine::{MachineFacts, RemoteMachine};
@@ -64,7 +64,13 @@ impl Target {
     }
 
     /// Finds what the machine lacks, and checks that it can be upgraded.
-    pub async fn inspect(&mut self, api: &ClusterApi, packages: &Packages, options: &UpgradeOptions) -> Result<()> {
+    pub async fn inspect(
+        &mut self,
+        api: &ClusterApi,
+        packages: &Packages,
+        options: &UpgradeOptions,
+        empty_dirs: EmptyDirs,
+    ) -> Result<()> {
         self.facts = self.machine.facts().await?;
         self.check_identity()?;
         let is_needed = |kind: &PackageKind| *kind == PackageKind::Kelson || self.node.is_some();
@@ -85,7 +91,7 @@ impl Target {
             }
         }
         if self.needs_drain(options) {
-            drain::check_losses(api, &machine.name, options).await?;
+            drain::check_losses(api, &machine.name, options, empty_dirs).await?;
         }
         Ok(())
     }

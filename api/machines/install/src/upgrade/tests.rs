@@ -328,7 +328,8 @@ impl Simulation {
         let api = ClusterApi::new("test", Box::new(move || Ok(transport.clone())));
         let status = api.status().await?;
         let packages = Packages::read(&[package])?;
-        let command = async { ClusterUpgrade::plan(options, &packages, api, status).await?.execute().await };
+        let command =
+            async { ClusterUpgrade::plan(options, EmptyDirs::Refuse, &packages, api, status).await?.execute().await };
         let cluster = self.0.clone();
         let shell = move |host: &str, script: &str| cluster.lock().run_script(host, script);
         SIMULATED_SHELL.scope(Box::new(shell), Box::pin(command)).await

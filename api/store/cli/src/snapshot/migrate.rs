@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{ArgGroup, Args};
-use kelson_snapshot::migrate::{from_directory, from_running};
+use kelson_snapshot::migrate::{from_directory, from_running_with};
 use tokio::task::block_in_place;
 
 use super::connection::ConnectionOptions;
@@ -77,5 +77,5 @@ pub async fn run(options: MigrateOptions) -> Result<()> {
         return block_in_place(|| from_directory(from.as_ref(), wal_dir, config, options.discard_v2_keys));
     }
     let etcd = options.connection.to(&options.from, "--from");
-    from_running(&etcd, config, options.discard_v2_keys, options.discard_auth).await
+    from_running_with(&etcd, config, options.discard_v2_keys, options.discard_auth).await
 }

@@ -49,7 +49,7 @@ pub async fn of_programs(local: &LocalMachine<'_>) -> Result<Vec<Finding>> {
             CONTROLLER_MANAGER => of_controller_manager(&arguments).map(warn),
             SCHEDULER => of_scheduler(&arguments).map(warn),
             _ => match trial::check_flags(&arguments).map(warn) {
-                Ok(()) => trial::start(&arguments, &scratch.path().join("audit.log")).await,
+                Ok(()) => trial::start(&arguments, &scratch.path().join("audit.log")).await.map(drop),
                 refused => refused,
             },
         };

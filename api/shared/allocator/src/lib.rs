@@ -9,8 +9,8 @@ mod compare;
 mod thread_cache;
 
 use libmimalloc_sys::{
-    mi_manage_os_memory_ex, mi_option_large_os_pages, mi_option_set, mi_option_set_enabled_default, mi_option_t,
-    mi_option_use_numa_nodes,
+    mi_manage_os_memory_ex, mi_option_large_os_pages, mi_option_set, mi_option_set_default,
+    mi_option_set_enabled_default, mi_option_t, mi_option_use_numa_nodes,
 };
 
 // The C library's allocator is measurably slower here and keeps more memory.
@@ -55,6 +55,9 @@ const SMALL_PAGES: usize = (160 << 20) + ALIGNMENT;
 /// Boundary at which that memory begins, in bytes: what is before it is lost.
 const ALIGNMENT: usize = 64 << 10;
 
+/// The number of mimalloc's option `page_reclaim_on_free`, which the bindings leave out.
+const RECLAIM_ON_FREE: mi_option_t = 35;
+
 /// Asks the system for huge pages beyond [`SMALL_PAGES`]. Reads of an index of millions of keys are spread over all of
 /// its memory, and with small pages most of the time of a write is TLB misses. `MIMALLOC_ALLOW_THP=0` in the
 /// environment turns it off.
@@ -63,6 +66,9 @@ extern "C" fn reserve() {
     // other thread exists before `main`. The memory is fresh, zero, and never unmapped.
     unsafe {
         mi_option_set_enabled_default(mi_option_large_os_pages, true);
+        // By default a thread takes back each full page of its own in which it frees a block. Tasks move between
+        // threads, so each thread would come to keep nearly empty pages that no other one can fill.
+        mi_option_set_default(RECLAIM_ON_FREE, -1);
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         let start = libc::mmap(std::ptr::null_mut(), SMALL_PAGES, access, kind | libc::MAP_NORESERVE, -1, 0);
@@ -94,6 +100,14 @@ pub fn keep_what_is_freed() {
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
     use std::sync::Barrier;
+
+    /// The defaults of its neighbours show that a new release of mimalloc has not moved the option.
+    #[test]
+    fn pages_are_not_reclaimed_when_a_block_is_freed() {
+        // SAFETY: the function reads one of the allocator's own options.
+        let value = |offset| unsafe { libmimalloc_sys::mi_option_get(super::RECLAIM_ON_FREE + offset) };
+        assert_eq!([-1, 0, 1].map(value), [10_000, -1, 2]);
+    }
 
     #[test]
     fn threads_share_one_arena_of_glibc_for_each_core() {

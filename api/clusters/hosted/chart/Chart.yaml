@@ -1,5 +1,5 @@
 apiVersion: v2
 name: kelson-region
 description: A region of managed Kubernetes clusters, whose control planes are pods
-version: 0.3.0
-appVersion: 0.3.0
+version: 0.4.0
+appVersion: 0.4.0

@@ -103,13 +103,13 @@ screenshots: build ## the pictures of the web portal in docs/images; needs chrom
 # What is installed finds the library in lib/kelson beside bin, and never in the cache.
 # With full RELRO, rustc calls other crates through the GOT. So it compiles for partial RELRO, and the linker makes it full.
 compile compile-store portability-test: export RUSTFLAGS = -Crelro-level=partial -Clink-arg=-Wl,-z,now$(SYSROOT:%= --sysroot=%)
-compile: setup toolchain
+compile: setup
 	@echo "compiling kelson with the profile $(PROFILE) (a first build takes about an hour of CPU time on slow cores)"
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@$(if $(PGO),bash .ci/pgo $(PROFILE),cargo build --package kelson --locked --profile $(PROFILE))
 
 # With the program selected too, the dependencies keep their features and are compiled only once.
-compile-store: setup toolchain
+compile-store: setup
 	@mkdir -p "$(CARGO_TARGET_DIR)/lib" && ln -sfn "$(ROCKSDB)" "$(CARGO_TARGET_DIR)/lib/kelson"
 	@cargo build --package kelson --package kelson-store-cli --bin kelson-store --locked --profile $(PROFILE)
 
@@ -385,7 +385,8 @@ generate: ## writes the schemas and the list of kinds from Kubernetes' modules; 
 share-target:
 	@bash .ci/share-target "$(CARGO_TARGET_DIR)"
 
-setup: share-target
+# The standard library for arm64 is linked by the compiler of the packages.
+setup: share-target toolchain
 	@$(if $(SYSROOT),bash .ci/setup-arm64 "$(SYSROOT)")
 	@bash .ci/setup "$(ROCKSDB)"
 

@@ -6,6 +6,7 @@ large copy competes with the writers. deployment.py has systemd and the real pac
 
 import argparse
 import json
+import re
 import subprocess
 import tarfile
 from collections.abc import Callable
@@ -118,7 +119,9 @@ def checks_change_nothing(upgrader: Upgrader) -> None:
     upgrader.refuses("is another machine", f"--host=worker-1={upgrader.machines[0].address}")
     upgrader.refuses("is another machine", f"--host=server-3={upgrader.machines[1].address}")
     upgrader.refuses("is not a worker", "--skip=server-1")
-    assert upgrader.run(0, "--dry-run").count("pending") == len(upgrader.machines)
+    plan = upgrader.run(0, "--dry-run")
+    assert plan.count("pending") == len(upgrader.machines)
+    assert re.search(r"evicts all ready replicas of .*/statefulsets/database", plan), plan
     assert not any(machine.path("/var/lib/kelson-install").exists() for machine in upgrader.machines)
     assert not upgrader.restarted and not cordoned(upgrader.cluster)
 

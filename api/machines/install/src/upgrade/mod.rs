@@ -76,6 +76,7 @@ pub async fn run_with(options: UpgradeOptions, empty_dirs: EmptyDirs, dir: &Data
     if upgrade.servers().count() < 3 && upgrade.servers().any(Target::is_pending) {
         println!("with fewer than three servers, the API is unavailable while one restarts");
     }
+    upgrade.print_interruptions().await.map_err(|error| anyhow!("{error:#}\nnothing was changed"))?;
     if upgrade.options.dry_run {
         return Ok(());
     }
@@ -262,6 +263,24 @@ impl ClusterUpgrade {
             target.missing = later;
             target.is_behind &= pass == Pass::BeforeMove;
             eprintln!("{}: done ({number} of {total})", target.machine.name);
+        }
+        Ok(())
+    }
+
+    /// A drain is not refused for these, because the cluster's way to forbid it is a disruption budget.
+    async fn print_interruptions(&self) -> Result<()> {
+        let mut has_any = false;
+        for Target { machine, .. } in self.targets.iter().filter(|target| target.needs_drain(&self.options)) {
+            let stopped = retry(API_PATIENCE, async || workloads::only_on(&self.api, &machine.name).await).await?;
+            if !stopped.is_empty() {
+                println!("the drain of {} evicts all ready replicas of {}", machine.name, stopped.join(", "));
+                has_any = true;
+            }
+        }
+        if has_any {
+            println!(
+                "to keep them available, add replicas on other nodes and a PodDisruptionBudget, or use --no-drain"
+            );
         }
         Ok(())
     }

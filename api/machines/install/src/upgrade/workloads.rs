@@ -56,6 +56,30 @@ impl Workloads {
     }
 }
 
+/// The workloads whose ready replicas are all on this node, as `NAMESPACE/RESOURCE/NAME`.
+pub async fn only_on(api: &ClusterApi, node: &str) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for (path, here) in ready_replicas(&pods_on(api, node).await?) {
+        if read(api, &path).await?.status().ready_replicas() <= here {
+            found.push(path);
+        }
+    }
+    Ok(found)
+}
+
+fn ready_replicas(pods: &[Pod]) -> BTreeMap<String, i64> {
+    let is_ready = |pod: &&Pod| {
+        let conditions = pod.status().conditions();
+        pod.metadata().deletion_timestamp().is_none()
+            && conditions.iter().any(|condition| condition.r#type() == "Ready" && condition.status() == "True")
+    };
+    let mut counts = BTreeMap::new();
+    for path in pods.iter().filter(is_ready).filter_map(controller_path) {
+        *counts.entry(path).or_default() += 1;
+    }
+    counts
+}
+
 fn controller_path(pod: &Pod) -> Option<String> {
     let owner = pod.metadata().owner_references().iter().find(|owner| owner.controller() == Some(true))?;
     let has_replicas = ["ReplicaSet", "StatefulSet"].contains(&owner.kind());
@@ -70,5 +94,31 @@ async fn read(api: &ClusterApi, path: &str) -> Result<Workload> {
     match api.client.get_path(&["/apis/apps/v1/namespaces/", path].concat(), &[]).await {
         Err(error) if error.is_not_found() => Ok(Workload::default()),
         answered => Ok(answered?),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_ready_pods_that_stay_count_as_replicas() {
+        let pod = |kind: &str, name: &str, ready: &str, deleted: Option<&str>| {
+            let owner = json!({"kind": kind, "name": name, "controller": true});
+            let metadata = json!({"namespace": "shop", "ownerReferences": [owner], "deletionTimestamp": deleted});
+            Pod::from(json!({"metadata": metadata, "status": {"conditions": [{"type": "Ready", "status": ready}]}}))
+        };
+        let pods = [
+            pod("ReplicaSet", "web", "True", None),
+            pod("ReplicaSet", "web", "True", None),
+            pod("ReplicaSet", "web", "True", Some("2027-01-01T00:00:00Z")),
+            pod("ReplicaSet", "broken", "False", None),
+            pod("StatefulSet", "db", "True", None),
+            pod("DaemonSet", "agent", "True", None),
+        ];
+        let expected = [("shop/replicasets/web".to_owned(), 2), ("shop/statefulsets/db".to_owned(), 1)];
+        assert_eq!(ready_replicas(&pods), expected.into());
     }
 }

@@ -1,6 +1,7 @@
 //! Custom resources: their definitions, schemas, versions and subresources.
 
 mod life_cycle;
+mod remembered;
 mod storage;
 mod views;
 

@@ -117,7 +117,7 @@ def publish(release: Release) -> None:
     """Adds this machine's results to the record, and writes the page and its plots."""
     if release.profile != "dist":
         sys.exit("the manual has the results of the packages' build; leave out PROFILE and PROGRAM")
-    last = (job.last_of_version() for job in release.jobs)
+    last = (job.result_for_manual() for job in release.jobs)
     results = {result.suite: result for result in last if result}
     if not results:
         sys.exit("this version has no results; run `make release-check`")

@@ -233,19 +233,26 @@ class ReleaseJob(Job):
         recorded = self.release.record.get(self.suite.name)
         return sorted([*filter(None, [recorded]), *super().history()], key=lambda result: result.began)
 
-    def last_of_version(self) -> Result | None:
-        """Returns the last run that has ended with this version, profile and command, also of other sources."""
+    def last_of_version(self, profile: str) -> Result | None:
+        """Returns the last run that has ended with this version and command, also of other sources."""
         ended = [
             one for one in self.history() if one.status not in (Status.STARTED, Status.INTERRUPTED) and not one.changes
         ]
-        wanted = (self.variables["PACKAGE_VERSION"], self.profile, self.entry.digest)
+        wanted = (self.variables["PACKAGE_VERSION"], profile, self.entry.digest)
         return next((one for one in reversed(ended) if (one.version, one.profile, one.entry) == wanted), None)
+
+    def result_for_manual(self) -> Result | None:
+        """A periodic entry may have run only with PROGRAM. Its figures are then not those of the packages."""
+        if (own := self.last_of_version(self.profile)) or self.entry.check == GATE:
+            return own
+        prebuilt = self.last_of_version("prebuilt")
+        return prebuilt and replace(prebuilt, product="", figures=[], plots={})
 
     def last_run(self) -> Result | None:
         """With KEEP, a pass outlives a change of the sources. Figures do not, so that all are of one program."""
         if (same := super().last_run()) or "KEEP" not in self.request.given:
             return same
-        last = self.last_of_version()
+        last = self.last_of_version(self.profile)
         return last if last and not last.figures else None
 
     def have_sources_changed(self, result: Result) -> bool:

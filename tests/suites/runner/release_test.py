@@ -147,6 +147,23 @@ class ReleaseTest(CheckoutTest):
         self.assertEqual(re.findall(r"(?m)^running (\S+)", output), ["good"])
         self.assertRegex(output, "2 of 2 entries have passed\nno files are approved")
 
+    def test_a_prebuilt_program_gives_the_manual_a_periodic_result_but_no_figures(self) -> None:
+        self.define('churn = { suite = "measured" }', 'oidc = { suite = "program" }', check="periodic")
+        (self.checkout / "tests/suites/release.toml").write_text('overload = { suite = "program" }')
+        (self.checkout / "docs/reference").mkdir(parents=True)
+        (self.checkout / "program.sh").chmod(0o755)
+        self.commit()
+        program = f"PROGRAM={self.checkout}/program.sh"
+        self.check(program)
+        self.make("suite", "NAME=release", program)
+        self.check("ONLY=oidc", succeeds=False)
+        self.make("measurements")
+        page = (self.checkout / "docs/reference/measurements.md").read_text()
+        self.assertIn("| `oidc` | passed |", page)
+        self.assertIn("| `churn` | passed (other build) |", page)
+        self.assertNotIn("7 per second", page)
+        self.assertNotIn("| `overload` |", page)
+
     def test_it_goes_on_after_a_failure_and_repeats_only_that(self) -> None:
         self.define('any = { ONLY = "false" }', "good = {}")
         self.assertEqual(self.started(succeeds=False), ["any", "good"])

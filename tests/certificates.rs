@@ -168,7 +168,8 @@ fn a_joining_node_gets_the_approved_name_and_nothing_else() {
 }
 
 #[test]
-fn a_node_gets_no_serving_certificate_of_the_api_server() {
+fn a_node_gets_no_serving_certificate_of_the_api_server_or_for_a_former_address() {
+    const FORMER: &str = "192.0.2.7";
     let cluster = Cluster::dev(1, &[]);
     let config = load(&cluster.kubeconfig);
     let authority = Authority::open(&cluster.folder.path().join("data/pki")).expect("an authority");
@@ -180,11 +181,12 @@ fn a_node_gets_no_serving_certificate_of_the_api_server() {
     let addresses: Vec<_> =
         kinds.iter().zip(hosts).map(|(kind, host)| json!({"type": kind, "address": host})).collect();
     node.create("/api/v1/nodes", &json!({"metadata": {"name": "own"}, "status": {"addresses": addresses}}));
-    for host in hosts {
+    for host in hosts.into_iter().chain([FORMER]) {
         request(&node, host, &node_params("own", &[host]), true);
     }
-    // The controller has taken up the earlier requests before it approves and signs the last one.
     issued(&admin, "own");
+    // A kubelet asks again only after an answer. The controller has taken up the earlier requests by then.
+    admin.until(&format!("{REQUESTS}/{FORMER}"), "/status/conditions/0/type", |kind| kind == "Denied");
     for host in &hosts[..4] {
         let object = admin.call("GET", &format!("{REQUESTS}/{host}"), &Value::Null);
         assert!(object["spec"].is_object() && object["status"]["conditions"][0].is_null(), "{object}");

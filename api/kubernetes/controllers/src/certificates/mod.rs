@@ -38,6 +38,17 @@ use request::{NODE_PREFIX, Request};
 /// Longest time in seconds after which a request that was not approved is checked again. A younger request waits as
 /// long as it has existed, because permissions and addresses often follow shortly.
 const MAX_RECHECK: u64 = 60;
+/// Time in seconds for which a request may have an IP address that its node does not report.
+const ADDRESS_GRACE: i64 = 3;
+
+/// How the names and addresses of a serving certificate relate to those of its node.
+enum Addresses {
+    Own,
+    /// The node does not report one of the IP addresses, as after a change of its address.
+    Outdated,
+    /// An administrator has to decide.
+    Other,
+}
 
 /// The parts of the certificates controller that are selected.
 #[derive(Clone, Copy, Debug)]
@@ -106,31 +117,32 @@ impl Certificates {
         }
     }
 
-    /// Whether all names and addresses of a serving certificate are those of its node. A kubelet reports these
-    /// itself, so the address of the API server's Service never counts.
-    async fn has_only_node_addresses(&self, request: &Request) -> Result<bool, Error> {
+    /// A kubelet reports its addresses itself, so that of the API server's Service never counts as its own.
+    async fn compare_addresses(&self, request: &Request) -> Result<Addresses, Error> {
         let node = request.common_name.strip_prefix(NODE_PREFIX).unwrap_or_default();
         let client = &self.context.manager;
         let Some(node) = self.context.manager_api(&Gvr::NODES).get_live::<core::Node>("", node).await? else {
-            return Ok(false);
+            return Ok(Addresses::Other);
         };
         let known: Vec<&str> = node.status().addresses().iter().map(core::NodeAddress::address).collect();
+        let is_reported = |address: &IpAddr| known.iter().any(|known| known.parse() == Ok(*address));
+        if !known.is_empty() && !request.ip_addresses.iter().all(is_reported) {
+            return Ok(Addresses::Outdated);
+        }
         let service: core::Service = client.get(&Gvr::SERVICES, "default", "kubernetes").await?;
         let api_server = service.spec().cluster_ip().parse::<IpAddr>().ok();
         let is_known = |address: &IpAddr| {
             let is_reserved = address.to_canonical().is_loopback() || Some(address.to_canonical()) == api_server;
-            !is_reserved && known.iter().any(|known| known.parse() == Ok(*address))
+            !is_reserved && is_reported(address)
         };
         // Pods find a Service as `NAME.NAMESPACE`, too.
         let is_service = |name: &String| {
             let name = name.trim_end_matches('.').to_ascii_lowercase();
             name.split_once('.').is_some_and(|(_, namespace)| self.context.namespaces.get(namespace).is_some())
         };
-        if request.dns_names.iter().any(is_service) {
-            return Ok(false);
-        }
-        Ok(request.dns_names.iter().all(|name| known.contains(&name.as_str()))
-            && request.ip_addresses.iter().all(is_known))
+        let is_own = request.dns_names.iter().all(|name| known.contains(&name.as_str()) && !is_service(name))
+            && request.ip_addresses.iter().all(is_known);
+        Ok(if is_own { Addresses::Own } else { Addresses::Other })
     }
 
     /// Adds a condition, by way of the subresource `approval` or `status`.
@@ -203,13 +215,18 @@ impl Controller for Certificates {
                 }
                 return Ok(Some(recheck));
             }
-            (Step::ApproveServing, Ok(request)) => {
-                if !self.has_only_node_addresses(request).await? {
-                    return Ok(Some(recheck));
+            (Step::ApproveServing, Ok(request)) => match self.compare_addresses(request).await? {
+                Addresses::Own => {
+                    let message = "Auto approving kubelet serving certificate with the addresses of its node.";
+                    self.approve(&object, message).await?;
                 }
-                let message = "Auto approving kubelet serving certificate with the addresses of its node.";
-                self.approve(&object, message).await?;
-            }
+                // A kubelet that starts with a new address can ask for the old one, and waits 15 minutes for an answer.
+                Addresses::Outdated if age >= ADDRESS_GRACE => {
+                    let message = "The request has an IP address that its node does not report.";
+                    self.add_condition(&object, "approval", ("Denied", "AddressNotReported", message)).await?;
+                }
+                Addresses::Outdated | Addresses::Other => return Ok(Some(recheck)),
+            },
             (Step::Issue | Step::ApproveServing, Err(_)) => {}
         }
         // The written object queues the key again.

@@ -76,6 +76,7 @@ class Cluster:
         # In memory, because kubelets evict their pods from a disk that is 90 % full.
         self.scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm")))
         self.lab = Lab(stack, options.results)
+        self.ctr: Path = options.programs / "ctr"
         self.programs = f"--program-dir={options.programs}"
         archive = self.scratch / "busybox.tar"
         flags = [self.programs, f"--image={archive}"]
@@ -90,9 +91,15 @@ class Cluster:
         token = machine.run(options.previous or self.kelson, "node", "token", f"--kubeconfig={kubeconfig}").strip()
         folder = f"{self.scratch}/second-disk"
         flags += [f"--token={token}", f"--data-dir={folder}"]
+        stack.callback(save_logs, Path(folder, "log"), options.results / "life-b")
         self.worker = Host(self, "life-b", 12, folder, "node", "join", self.url, *flags)
         self.worker.start(options.previous).wait_until_ready()
         self.hosts = [self.server, self.worker]
+
+
+def save_logs(folder: Path, results: Path) -> None:
+    for log in folder.glob("*.log"):
+        shutil.copy(log, results)
 
 
 def manifest(node: str) -> str:
@@ -158,6 +165,11 @@ def a_shutdown_runs_the_hooks_and_the_pods_come_back(cluster: Cluster) -> None:
 
 def a_worker_boots_after_a_power_cut_with_torn_files_and_a_new_address(cluster: Cluster) -> None:
     host = cluster.worker
+    # The power fails during the import of an archive, whose manifest has the same name as those of the node's own.
+    content = [str(cluster.ctr), "--address=/run/kelson/node/containerd.sock", "--namespace=k8s.io", "content"]
+    unfinished = '{ head -c 4M /dev/zero; sleep infinity; } | "$@" ingest tar-manifest.json'
+    host.machine.start("sh", "-c", unfinished, "sh", *content)
+    poll(lambda: "MB" in host.machine.run(*content, "active"), "the import", SETTLE_SECONDS)
     host.number += 100
     host.boot()
     node = Path(host.node)

@@ -18,6 +18,8 @@ use crate::runtime::external::{self, NETWORK_FOLDER, NETWORK_NAME};
 /// Free bytes below which no container starts, and below which few images fit.
 const LEAST_DISK: u64 = 64 << 20;
 const LITTLE_DISK: u64 = 2 << 30;
+/// The kubelet's default for `imagefs.available`, in percent.
+const EVICTION_PERCENT: u64 = 15;
 const KUBELET_PORTS: [u16; 2] = [10_248, 10_250];
 const PROXY_PORTS: [u16; 2] = [10_249, 10_256];
 
@@ -73,6 +75,9 @@ pub fn machine_with(
     ];
     if let (true, Ok(programs)) = (is_root, programs) {
         findings.extend(basics(&programs, folder));
+        // A node that has run reports DiskPressure by its own thresholds.
+        let disk = file_system(folder).filter(|_| !has_node(folder));
+        findings.extend(disk.map(|disk| eviction(disk.f_bavail, disk.f_blocks)));
         findings.extend(of_runtime(&programs, folder));
         findings.extend(of_features(&programs, folder, features));
     }
@@ -251,11 +256,23 @@ fn isolated(programs: &NodePrograms, program: &str, arguments: &str, input: &str
 
 /// A node that has run must start on a full disk, too: its kubelet then makes room.
 fn disk(folder: &Path) -> Finding {
-    let found = folder.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok());
-    let free = found.map_or(u64::MAX, |found| found.f_bavail.saturating_mul(found.f_frsize));
+    let free = file_system(folder).map_or(u64::MAX, |found| found.f_bavail.saturating_mul(found.f_frsize));
     let problem = format!("{} MiB are free for {}", free >> 20, folder.display());
     let finding = Finding::new("disk", holds(free >= LITTLE_DISK, &problem), "make room, or choose another --data-dir");
     finding.fatal_if(free < LEAST_DISK && !has_node(folder))
+}
+
+/// Whether a kubelet with the default thresholds keeps its pods on a disk with these numbers of blocks.
+fn eviction(free: u64, all: u64) -> Finding {
+    let percent = free.saturating_mul(100).checked_div(all).unwrap_or(100);
+    let problem = format!("{percent} % of the disk are free, and the kubelet evicts pods below {EVICTION_PERCENT} %");
+    let remedy = "make room, or add --kubelet-arg 'eviction-hard=imagefs.available<2Gi,nodefs.available<2Gi,\
+                  nodefs.inodesFree<5%,memory.available<100Mi'";
+    Finding::new("disk pressure", holds(percent >= EVICTION_PERCENT, &problem), remedy).fatal_if(false)
+}
+
+fn file_system(folder: &Path) -> Option<rustix::fs::StatVfs> {
+    folder.ancestors().find_map(|folder| rustix::fs::statvfs(folder).ok())
 }
 
 fn has_node(folder: &Path) -> bool {
@@ -274,6 +291,13 @@ fn ports(folder: &Path, numbers: [u16; 2]) -> impl Iterator<Item = Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_large_disk_with_a_small_free_share_gets_a_warning() {
+        let fault = eviction(28_000, 252_000).fault.unwrap();
+        assert!(fault.problem.starts_with("11 %") && !fault.is_fatal, "{fault:?}");
+        assert!(eviction(15, 100).fault.is_none() && eviction(0, 0).fault.is_none());
+    }
 
     #[test]
     fn all_fatal_faults_are_named_with_their_remedies() {

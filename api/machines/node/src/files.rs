@@ -280,6 +280,11 @@ pub fn kube_proxy(layout: &NodeLayout, machine: &NodeMachine, network: PodNetwor
     })
 }
 
+/// Where containerd keeps images and containers.
+pub(crate) fn containerd_root(layout: &NodeLayout, is_standard: bool) -> PathBuf {
+    if is_standard { "/var/lib/containerd".into() } else { layout.folder.join("containerd") }
+}
+
 /// containerd's configuration (TOML), for a socket of its own. Its folders are the node's own unless `is_standard`.
 pub fn containerd(
     layout: &NodeLayout,
@@ -302,9 +307,10 @@ pub fn containerd(
         plugins.insert_str(0, "\"/opt/cni/bin\", ");
     }
 
-    let (root, state) = match is_standard {
-        true => (PathBuf::from("/var/lib/containerd"), PathBuf::from("/run/containerd")),
-        false => (layout.folder.join("containerd"), Places::of(&layout.folder).run.path().join("containerd")),
+    let root = containerd_root(layout, is_standard);
+    let state = match is_standard {
+        true => PathBuf::from("/run/containerd"),
+        false => Places::of(&layout.folder).run.path().join("containerd"),
     };
     let handlers: &[&str] = if is_standard { &["runc", "test-handler"] } else { &["runc"] };
     let runtimes: String = handlers.iter().map(|handler| runc_handler(handler, machine.has_systemd)).collect();

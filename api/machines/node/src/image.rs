@@ -131,6 +131,7 @@ fn pack(name: &str, contents: &[ImageEntry], start: &ImageCommand) -> Result<Vec
         "aarch64" => "arm64",
         other => other,
     };
+    let layer_digest = digest(&layer);
     let config = json!({
         "architecture": architecture,
         "os": "linux",
@@ -140,15 +141,17 @@ fn pack(name: &str, contents: &[ImageEntry], start: &ImageCommand) -> Result<Vec
             "Env": ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"],
             "User": start.user,
         },
-        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]},
+        "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{layer_digest}")]},
         "history": [{"created_by": "kelson node image"}],
     });
     let config = config.to_string().into_bytes();
     let config_name = format!("{}.json", digest(&config));
-    let manifest = json!([{"Config": config_name, "RepoTags": [name], "Layers": ["layer.tar"]}]);
+    // containerd resumes an interrupted import of any file with the same name.
+    let layer_name = format!("{layer_digest}.tar");
+    let manifest = json!([{"Config": config_name, "RepoTags": [name], "Layers": [layer_name]}]);
     let mut archive = Builder::new(Vec::new());
     let manifest = manifest.to_string().into_bytes();
-    for (path, data) in [("manifest.json", &manifest), (config_name.as_str(), &config), ("layer.tar", &layer)] {
+    for (path, data) in [("manifest.json", &manifest), (&config_name, &config), (&layer_name, &layer)] {
         append(&mut archive, path, EntryType::Regular, 0o644, data)?;
     }
     Ok(archive.into_inner()?)
@@ -225,7 +228,8 @@ mod tests {
         let config: serde_json::Value =
             serde_json::from_slice(&files[manifest[0]["Config"].as_str().unwrap()]).unwrap();
         assert_eq!((&config["config"]["Entrypoint"], &config["config"]["Cmd"]), (&json!([]), &json!(["sh"])));
-        let layer = &files["layer.tar"];
+        let layer = &files[manifest[0]["Layers"][0].as_str().unwrap()];
+        assert_eq!(manifest[0]["Layers"][0], format!("{}.tar", digest(layer)));
         assert_eq!(config["rootfs"]["diff_ids"][0], format!("sha256:{}", digest(layer)));
         let layer = unpack(layer);
         assert_eq!(layer["usr/bin/busybox"], b"program");

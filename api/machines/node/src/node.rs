@@ -325,6 +325,7 @@ impl RealNode {
         let config =
             files::containerd(layout, &self.machine, &programs.network, network, overrides.has_standard_runtime);
         layout.write("containerd.toml", &(config + if self.is_permanent() { files::DURABLE_IMAGES } else { "" }))?;
+        power_cut::discard_partial_imports(&files::containerd_root(layout, overrides.has_standard_runtime))?;
         tasks.start("containerd", Daemon::containerd(programs, layout).run(tasks.token()));
         tokio::select! {
             imported = self.import_images() => imported,

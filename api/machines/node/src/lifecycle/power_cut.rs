@@ -43,6 +43,12 @@ pub fn recover(layout: &NodeLayout) -> Result<()> {
     Ok(())
 }
 
+/// Runs before containerd starts in `root`. It would resume an interrupted import with a file of the same name from
+/// another archive, and fail each time.
+pub(crate) fn discard_partial_imports(root: &Path) -> Result<()> {
+    delete_unmounted(&root.join("io.containerd.content.v1.content/ingest"))
+}
+
 /// Whether a pod has had a network since the boot.
 pub fn has_bridge() -> Result<bool> {
     let links = std::fs::read_to_string("/proc/self/net/dev")?;

@@ -43,7 +43,8 @@ pub fn open(path: &Path, sum: Sum) -> Result<Db> {
     match (has_sum(length), sum) {
         (true, Sum::Needed | Sum::Welcome) => check(&file, length).with_context(named)?,
         (false, Sum::Needed) => bail!(
-            "{}: snapshot missing hash but --skip-hash-check=false (set it for a copy of an etcd's member/snap/db)",
+            "{}: snapshot missing hash but --skip-hash-check=false (a saved snapshot is then truncated, so copy it \
+             again; set the flag only for a copy of an etcd's member/snap/db)",
             named()
         ),
         _ => {}

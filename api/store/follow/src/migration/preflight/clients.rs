@@ -3,7 +3,7 @@
 //! etcd's API does not list its clients. So each new member reads the sockets of the etcd on its machine, and the
 //! coordinator subtracts the connections of all new members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::source::SourceOptions;
 
 /// Time after which an endpoint counts as down.
 const ENDPOINT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Most connections that a refusal names. It counts the others.
+/// Most clients that a refusal names. It counts the others.
 const MAX_NAMED: usize = 50;
 
 /// What one new member sees.
@@ -175,13 +175,7 @@ pub(super) fn describe(direct: &BTreeSet<Client>, unseen: &[String], has_tls: bo
     let mut lines = Vec::new();
     if !direct.is_empty() {
         lines.push("these clients are connected to etcd itself, and would lose their store:".into());
-        for Client { address, server, member, program } in direct.iter().take(MAX_NAMED) {
-            let program = program.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-            lines.push(format!("  {address}{program}, to the member {member} at {server}"));
-        }
-        if direct.len() > MAX_NAMED {
-            lines.push(format!("  and {} more", direct.len() - MAX_NAMED));
-        }
+        lines.extend(describe_programs(direct));
         lines.push(
             "Restart them with the addresses of the new members, or leave them behind with --ignore-clients.".into(),
         );
@@ -199,4 +193,44 @@ pub(super) fn describe(direct: &BTreeSet<Client>, unseen: &[String], has_tls: bo
         lines.push(advice.into());
     }
     lines
+}
+
+/// One line for each program, machine and member. The 200 connections of a kube-apiserver would hide other clients.
+fn describe_programs(direct: &BTreeSet<Client>) -> Vec<String> {
+    let mut programs = BTreeMap::new();
+    for client in direct {
+        let key = (client.address.ip(), &client.program, &client.member, client.server);
+        programs.entry(key).or_insert((client, 0)).1 += 1;
+    }
+    let describe = |(Client { address, server, member, program }, connections): &(&Client, usize)| {
+        let program = program.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
+        let count = if *connections > 1 { format!(", one of {connections} connections") } else { String::new() };
+        format!("  {address}{program}, to the member {member} at {server}{count}")
+    };
+    let mut lines: Vec<_> = programs.values().take(MAX_NAMED).map(describe).collect();
+    if programs.len() > MAX_NAMED {
+        lines.push(format!("  and {} more", programs.len() - MAX_NAMED));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_with_many_connections_does_not_hide_another() {
+        let client = |port, program: &str| Client {
+            address: ([127, 0, 0, 1], port).into(),
+            server: ([127, 0, 0, 1], 2379).into(),
+            member: "one".into(),
+            program: Some(program.into()),
+        };
+        let direct = (40_000..40_200).map(|port| client(port, "kube-apiserver")).chain([client(50_000, "vault")]);
+        let expected = [
+            "  127.0.0.1:40000 (kube-apiserver), to the member one at 127.0.0.1:2379, one of 200 connections",
+            "  127.0.0.1:50000 (vault), to the member one at 127.0.0.1:2379",
+        ];
+        assert_eq!(describe_programs(&direct.collect()), expected);
+    }
 }

@@ -127,17 +127,8 @@ files:
 	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson completion fish >share/fish/vendor_completions.d/kelson.fish
 	@cd "$(INSTALLED)" && $(EMULATOR) bin/kelson man share/man/man1
 
-# The install script adds the units. lib/kelson/bin belongs to the archive kelson-node.
-UNITS = kelson-server.service kelson-node.service
-DROP_INS = $(patsubst %,lib/systemd/system/%-.scope.d,cri-containerd crio docker)
 uninstall:
-	@cd "$(INSTALLED)" && for unit in $(if $(DESTDIR),,$(UNITS)); do \
-		if [ -e lib/systemd/system/$$unit ] && { systemctl -q is-enabled $$unit || systemctl -q is-active $$unit; } 2>/dev/null; \
-		then echo "$$unit is in use: first run 'systemctl disable --now $$unit'" >&2; exit 1; fi; done
-	@cd "$(INSTALLED)" && rm -rf bin/kelson lib/kelson/librocksdb.so share/doc/kelson share/man/man1/kelson.1 \
-		share/man/man1/kelson-*.1 $(join $(COMPLETIONS),/kelson /_kelson /kelson.fish) \
-		$(UNITS:%=lib/systemd/system/%) $(DROP_INS:%=%/kelson.conf)
-	@cd "$(INSTALLED)" && rmdir lib/kelson $(DROP_INS) 2>/dev/null || true
+	@sh api/machines/install/install.sh --uninstall --prefix "$(INSTALLED)"
 
 # RocksDB is compiled from its source and linked statically.
 package bench: ROCKSDB_LIB_DIR =

@@ -92,8 +92,8 @@ fn a_bug_in_an_operator_is_found_and_fixed() {
     let go = |arguments: &[&str]| succeeds(Command::new("go").args(arguments).current_dir("tests/peers/operator"));
     let user = User::new();
     user.install("go", &Path::new(go(&["env", "GOROOT"]).trim()).join("bin/go"));
-    let tests = std::fs::canonicalize("tests").expect("the folder of the tests");
-    std::os::unix::fs::symlink(tests, user.path("tests")).expect("a link");
+    let archive = user.path("example-operator.tar");
+    succeeds(Command::new("tar").arg("-cf").arg(archive).args(["-C", "tests/peers/operator", "."]));
 
     // The tutorial has no network. It uses the caches that `.ci/peers` has filled, with the same flags.
     let setting = |name: &str| format!("{name}={}", go(&["env", name]).trim());

@@ -9,10 +9,11 @@ usage() {
   cat <<'EOF'
 Install Kelson from a release
 
-Usage: sh install.sh [--prefix DIR] [SOURCE]
+Usage: sh install.sh [--prefix DIR] [SOURCE | --uninstall]
 
   SOURCE        URL or folder with the release's files [default: the folder of this script]
   --prefix DIR  Where to put bin/kelson, man pages and completions [default: ~/.local]
+  --uninstall   Remove those files, and keep the data of your clusters
 EOF
 }
 
@@ -25,12 +26,13 @@ has() {
   command -v "$1" >/dev/null
 }
 
-# Sets $source and $prefix.
+# Sets $source, $prefix and $is_uninstalling.
 read_arguments() {
-  source='' prefix=${HOME:+$HOME/.local}
+  source='' prefix=${HOME:+$HOME/.local} is_uninstalling=false
   while [ $# -gt 0 ]; do
     case $1 in
       -h | --help) usage && exit ;;
+      --uninstall) is_uninstalling=true ;;
       --prefix=*) prefix=${1#*=} ;;
       --prefix)
         [ $# -gt 1 ] || fail "--prefix needs a folder"
@@ -46,7 +48,9 @@ read_arguments() {
     shift
   done
 
-  if [ -z "$source" ]; then
+  if $is_uninstalling; then
+    [ -z "$source" ] || fail "--uninstall takes no URL or folder: name the installation with --prefix"
+  elif [ -z "$source" ]; then
     [ -f "$0" ] || fail "name the URL or the folder of the release"
     source=$(dirname -- "$0")
   fi
@@ -220,10 +224,40 @@ report() {
   esac
 }
 
+# lib/kelson/bin stays, because it belongs to the archive kelson-node.
+uninstall() {
+  if dpkg-query --search "$prefix/bin/kelson" >/dev/null 2>&1; then
+    fail "$prefix/bin/kelson belongs to a package: run 'apt remove kelson'"
+  fi
+  units=$prefix/lib/systemd/system
+  for unit in kelson-server.service kelson-node.service; do
+    if [ -e "$units/$unit" ] && { systemctl -q is-enabled $unit || systemctl -q is-active $unit; } 2>/dev/null; then
+      fail "$unit is in use: first run 'systemctl disable --now $unit'"
+    fi
+  done
+
+  outcome="removed Kelson from $prefix"
+  [ -e "$prefix/bin/kelson" ] || outcome="$prefix has no bin/kelson; --prefix names another folder"
+  share=$prefix/share
+  rm -rf "$prefix/bin/kelson" "$prefix/lib/kelson/librocksdb.so" "$share/doc/kelson" "$share/man/man1/kelson.1" \
+    "$share/man/man1"/kelson-*.1 "$share/bash-completion/completions/kelson" "$share/zsh/site-functions/_kelson" \
+    "$share/fish/vendor_completions.d/kelson.fish" "$units/kelson-server.service" "$units/kelson-node.service"
+  for runtime in cri-containerd crio docker; do
+    rm -f "$units/$runtime-.scope.d/kelson.conf"
+    rmdir "$units/$runtime-.scope.d" 2>/dev/null || true
+  done
+  rmdir "$prefix/lib/kelson" 2>/dev/null || true
+  printf '%s\n' "$outcome"
+}
+
 main() {
   export LC_ALL=C
   umask 022
   read_arguments "$@"
+  if $is_uninstalling; then
+    uninstall
+    return
+  fi
   [ "$(uname -s)" = Linux ] || fail "Kelson runs only on Linux, and this is $(uname -s)"
   for program in find gzip sha256sum tar; do
     has "$program" || fail "the program $program is missing: install it"

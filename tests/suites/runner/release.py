@@ -70,8 +70,8 @@ def content_digest(*patterns: str) -> str:
 
 
 def product_digest() -> str:
-    """Identifies the sources of the packages. Two Go modules of the tests set the versions of the node's programs."""
-    modules = content_digest("tests/upstream/go.mod", "tests/peers/containerd/go.mod")
+    """Identifies the sources of the packages. The tests have the versions of the node's programs, and an example."""
+    modules = content_digest("tests/upstream/go.mod", "tests/peers/containerd/go.mod", "tests/peers/operator")
     return hashlib.sha256(f"{content_digest(*MANUAL, *TESTS)} {modules}".encode()).hexdigest()
 
 

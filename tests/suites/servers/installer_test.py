@@ -217,6 +217,16 @@ class InstallerTest(unittest.TestCase):
         self.assert_fails_without_a_change("only one", "a", "b")
         self.assert_fails_without_a_change("cannot write to", "--prefix", str(self.archive))
 
+    def test_uninstalling_needs_no_release_and_keeps_a_package(self) -> None:
+        self.archive.unlink()
+        self.assert_fails_without_a_change("takes no URL", "--uninstall", str(self.release))
+        self.replace_tool("dpkg-query", "true")
+        self.assert_fails_without_a_change("apt remove", "--uninstall")
+        self.replace_tool("dpkg-query", "false")
+        self.assertIn("removed Kelson", self.install("--uninstall").stdout)
+        self.assertEqual(self.installed(), {})
+        self.assertIn("has no bin/kelson", self.install("--uninstall").stdout)
+
     def test_make_uninstall_removes_unused_units_and_no_files_of_others(self) -> None:
         own = ["kelson-server.service", "kelson-node.service", "crio-.scope.d/kelson.conf"]
         others = {"lib/systemd/system/crio-.scope.d/other.conf", "lib/kelson/bin/kubelet"}

@@ -148,6 +148,8 @@ def measure(client: Client, pid: int, options: argparse.Namespace) -> None:
         list(pool.map(client.create, map(pod_objects, pods, pods.values())))
     # Repeated lists would add to the CPU time.
     poll(lambda: is_idle(pid), "an idle server")
+    # The server may have closed this thread's idle connection. The next request opens another.
+    client.connection.http.close()
     unbound = f"{PODS}?fieldSelector=spec.nodeName%3D"
     poll(lambda: all(pod["status"].get("conditions") for pod in client.items(unbound)), "a decision for each pod")
     seconds, cpu = time.monotonic() - began, cpu_seconds(pid) - before

@@ -169,7 +169,10 @@ def conditions(site: Site) -> None:
 
     name = site.prefix + "held"
     path = f"{RESOURCES}/{name}"
-    pods = len(site.host.items(f"{CORE}/pods"))
+    # The pods of the clusters that an earlier scenario has deleted may still be there, and would make room later.
+    members = sum(one["spec"]["replicas"] for one in site.host.call("GET", f"{APPS}/statefulsets")["items"])
+    others = [pod for pod in site.host.items(f"{CORE}/pods") if not pod.startswith("cluster-")]
+    pods = members + len(others)
     site.stack.callback(site.host.status, "DELETE", f"{CORE}/resourcequotas/pods")
     site.kubectl("create", "quota", "pods", f"--hard=pods={pods + 1}")
     spec = {"tier": "standard", "pools": [{"name": "work", "nodes": 1}]}

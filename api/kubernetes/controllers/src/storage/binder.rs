@@ -377,7 +377,13 @@ impl VolumeBinder {
             waiting_pods,
         };
         let meta = &claim.metadata;
-        match claim_step(claim, &around) {
+        let mut step = claim_step(claim, &around);
+        if matches!(step, ClaimStep::Lost(_)) && claim.status.phase != "Lost" && !claim.spec.volume_name.is_empty() {
+            // The cache can have the bound claim before it has the write that bound the volume.
+            let live = storage.context.api(&Gvr::VOLUMES).get_live("", &claim.spec.volume_name).await?.map(Arc::new);
+            step = claim_step(claim, &Surroundings { volumes: live.as_slice(), ..around });
+        }
+        match step {
             ClaimStep::Bind(volume) => self.bind(&volume, claim).await,
             ClaimStep::SetClass(class) => {
                 let patch = json!({"spec": {"storageClassName": class}});

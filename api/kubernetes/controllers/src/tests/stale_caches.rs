@@ -156,6 +156,32 @@ async fn a_volume_is_released_although_the_cache_never_has_its_claim() {
     assert_eq!(list(client, &Gvr::VOLUMES).await[0]["status"]["phase"], "Released");
 }
 
+#[tokio::test]
+async fn a_claim_is_not_lost_while_the_cache_has_its_volume_from_before_the_binding() {
+    let context = context().await;
+    let client = &context.client;
+    let storage = StorageInformers::new(&context);
+    let controller = VolumeBinder::new(&storage);
+    let key = Key::from("default/data");
+    create(client, &Gvr::VOLUME_CLAIMS, super::storage::claim("data", "")).await;
+    let volume = json!({"metadata": {"name": "disk", "namespace": ""}, "spec": {
+        "capacity": {"storage": "5Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/data"},
+        "claimRef": {"namespace": "default", "name": "data"},
+    }});
+    create(client, &Gvr::VOLUMES, volume).await;
+    refresh(client, &Gvr::VOLUMES, &storage.volumes).await;
+    for _ in 0..2 {
+        refresh(client, &Gvr::VOLUME_CLAIMS, &storage.claims).await;
+        controller.sync(&key).await.unwrap();
+        assert_eq!(list(client, &Gvr::VOLUME_CLAIMS).await[0]["status"]["phase"], "Bound");
+    }
+
+    let patch = json!({"spec": {"claimRef": {"uid": "another"}}});
+    client.patch::<IgnoredAny>(&Gvr::VOLUMES, "", "disk", "", PatchKind::Merge, &patch).await.unwrap();
+    controller.sync(&key).await.unwrap();
+    assert_eq!(list(client, &Gvr::VOLUME_CLAIMS).await[0]["status"]["phase"], "Lost");
+}
+
 /// Creates pods, and answers with a timeout.
 struct LostResponses(Arc<dyn Transport>);
 

@@ -293,8 +293,12 @@ impl Agents {
             match timer {
                 Timer::Lease(slot) => {
                     let Some(node) = self.nodes.get_mut(slot) else { continue };
+                    // Pods that an earlier process has started find their volumes only in complete lists.
+                    let has_inherited =
+                        node.volumes.is_listed && !node.volumes.is_reported && !self.runtime.sources.is_listing();
+                    node.volumes.is_reported |= has_inherited;
                     // A kubelet compares its Node as often as it renews its lease.
-                    if node.repair.is_some() {
+                    if has_inherited || node.repair.is_some() {
                         node.stale = true;
                         self.queue_node_update(slot);
                     }

@@ -43,6 +43,7 @@ impl Node {
     /// Compares a status of the API and the known labels with the agent's own.
     pub(super) fn compare(&mut self, status: &view::NodeStatus, settings: &ClusterSettings) {
         self.note_advertised(&status.capacity);
+        self.volumes.is_listed = !status.volumes_in_use.is_empty();
 
         let conditions = [
             ("MemoryPressure", self.health.memory.is_reported()),

@@ -11,6 +11,8 @@ pub(crate) struct NodeVolumes {
     in_use: Vec<(Arc<str>, u32)>,
     /// Whether `status.volumesInUse` was ever written, so that it must be written when it becomes empty.
     pub is_reported: bool,
+    /// Whether the Node has volumes in `status.volumesInUse`. An earlier process may have reported them.
+    pub is_listed: bool,
 }
 
 impl NodeVolumes {

@@ -136,6 +136,21 @@ async fn a_changed_node_is_repaired_and_then_left_alone() {
     stop().await;
 }
 
+/// A volume stays attached to a node that lists it, so its next pod could never start on another one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_volume_whose_pod_has_ended_during_a_restart_is_released() {
+    let cluster = Cluster::new().await;
+    let (_handle, stop) = cluster.simulate(quick(1)).await;
+    cluster.wait_for_node(NODE, Value::is_object).await;
+    stop().await;
+    let patch = json!({"status": {"volumesInUse": ["kubernetes.io/csi/example.com^data"]}});
+    cluster.client.patch_status(&Gvr::NODES, "", NODE, PatchKind::Merge, &patch).await.unwrap();
+
+    let (_handle, stop) = cluster.simulate(quick(1)).await;
+    cluster.wait_for_node(NODE, |node| node.is_object() && node["status"]["volumesInUse"][0].is_null()).await;
+    stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_advertised_resource_becomes_allocatable_and_a_deleted_lease_returns() {
     let cluster = Cluster::new().await;

@@ -276,7 +276,7 @@ DRY_RUN = $(strip $(foreach flag,n q t,$(findstring $(flag),$(firstword -$(MAKEF
 suite: ## lists the long suites with their last results, or runs some: make suite NAME="h2spec oidc", or NAME=all
 measurements: ## writes the results of `make release-check` and `make periodic-check` to the manual
 suite measurements $(SUITES):
-	@python3 -c 'import tomllib' 2>/dev/null || { echo "the suites need Python 3.11 or later as python3"; exit 1; }
+	@python3 -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null || { echo "the suites need Python 3.15 or later as python3"; exit 1; }
 	+@exec python3 -B tests/suites/run.py --goal $@ $(if $(DRY_RUN),--dry-run) \
 		--given '$(strip $(foreach name,$(SUITE_VARIABLES),$(if $(filter command$(if $(filter ARGS ONLY,$(name)), environment),$(origin $(name))),$(name))))' \
 		$(foreach name,$(SUITE_VARIABLES),'$(name)=$(subst ','\'',$($(name)))')

@@ -38,7 +38,10 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add llvm-tools && rustup target add aarch64-unknown-linux-gnu
-      - run: bash .ci/packages python3-venv
+      - name: Install Python and Node.js
+        run: |
+          micromamba create --yes --prefix /opt/tools --channel conda-forge "python=$(cat .python-version)" nodejs=26
+          echo /opt/tools/bin >>"$GITHUB_PATH"
       - name: Check the dependencies for security advisories
         run: make advisories
       - name: Build the files, and run the gate on them

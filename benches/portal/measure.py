@@ -183,7 +183,7 @@ def memory(browser: Browser) -> tuple[float, float]:
                 continue
             size = int(re.findall(r"^Pss:\s+(\d+)", open(f"/proc/{process}/smaps_rollup").read(), re.M)[0]) / 1024
             parts.append((size, "--type=renderer" in command))
-        except (FileNotFoundError, ProcessLookupError, PermissionError, IndexError):
+        except FileNotFoundError, ProcessLookupError, PermissionError, IndexError:
             continue
     return max((size for size, is_page in parts if is_page), default=0), sum(size for size, _ in parts)
 

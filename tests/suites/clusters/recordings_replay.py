@@ -91,7 +91,7 @@ class Mapping:
     scale_sets: dict[str, str] = field(default_factory=dict)
 
     @staticmethod
-    def of(region: Region, exchanges: list[Exchange]) -> "Mapping":
+    def of(region: Region, exchanges: list[Exchange]) -> Mapping:
         path = f"{region.subscription}/providers/Microsoft.ContainerService/locations/eastus/kubernetesVersions"
         offered = region.api.call("GET", path)["values"]
         patches = {minor["version"]: max(minor["patchVersions"]) for minor in offered}
@@ -154,7 +154,7 @@ class Transcript:
         file.write_text(json.dumps(asdict(self)))
 
     @staticmethod
-    def load(file: Path) -> "Transcript":
+    def load(file: Path) -> Transcript:
         saved = json.loads(file.read_text())
         exchanges = [Exchange(**one) for one in saved["exchanges"]]
         return Transcript(exchanges, Mapping(**saved["mapping"]), saved["divergence"])

@@ -71,7 +71,7 @@ class Api(Server):
         address = urllib.parse.urlsplit(self.url).netloc
         return http.client.HTTPSConnection(address, context=self.context, timeout=self.seconds)
 
-    def impatient(self, seconds: float) -> "Api":
+    def impatient(self, seconds: float) -> Api:
         return Api(self.url, self.context, self.token, seconds)
 
     def answers(self) -> bool:

@@ -32,7 +32,7 @@ def is_refused(client: Api, server: Api, path: str = f"{DEFAULT}/secrets") -> bo
     server.call("GET", path)
     try:
         return Api(server.url, client.context, client.token).status("GET", path) in (401, 403)
-    except (ssl.SSLError, ConnectionResetError, BrokenPipeError):
+    except ssl.SSLError, ConnectionResetError, BrokenPipeError:
         # A server may end the handshake at an unknown certificate.
         return True
 

@@ -111,7 +111,7 @@ class Site:
         command = ["env", *variables, "az", *arguments, "--output=json", "--only-show-errors"]
         return json.loads(run(*command, seconds=seconds) or "null")
 
-    def create(self, name: str, tier: str = "free", nodes: int = 1) -> "Tenant":
+    def create(self, name: str, tier: str = "free", nodes: int = 1) -> Tenant:
         flags = [f"--tier={tier}", f"--nodes={nodes}", f"--kubernetes-version={RELEASE.minor}", "--no-context"]
         self.kelson("create", self.prefix + name, *flags)
         return Tenant(self, self.prefix + name)

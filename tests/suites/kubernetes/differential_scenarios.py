@@ -59,7 +59,7 @@ class Case:
     stages: tuple[int, ...] = ()
     fault: str = ""
 
-    def reference(self) -> "Case":
+    def reference(self) -> Case:
         return replace(self, subject=KUBERNETES, fault="")
 
 

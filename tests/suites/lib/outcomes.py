@@ -12,15 +12,13 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from lib.checkout import build_id
 
 PASSED, FAILED, SKIPPED = "passed", "failed", "skipped"
 # Names the file from which the runner adds up the totals.
 REPORT_VARIABLE = "KELSON_SUITE_REPORT"
-
-Subject = TypeVar("Subject")
 
 
 def append_to_report(line: dict[str, Any]) -> None:
@@ -52,7 +50,7 @@ def report_checks(results: Sequence[bool]) -> bool:
     return bool(results) and all(results)
 
 
-def run_steps(steps: Iterable[Callable[[Subject], None]], subject: Subject) -> None:
+def run_steps[Subject](steps: Iterable[Callable[[Subject], None]], subject: Subject) -> None:
     """Runs steps that build on each other, until one raises an error. Each is a check under its function's name."""
     for step in steps:
         began = time.monotonic()

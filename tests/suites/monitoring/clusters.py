@@ -84,7 +84,7 @@ class Cluster:
                 response = server.getresponse()
                 response.read()
                 return response.status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0
 
     def break_backups(self) -> None:

@@ -67,7 +67,7 @@ class Result:
     def totals(self) -> str:
         return f"{self.passed} of {self.passed + self.failed + self.known}"
 
-    def repeats(self, other: "Result") -> bool:
+    def repeats(self, other: Result) -> bool:
         # `content` covers the command, without the paths of one machine.
         return self.build == other.build and (bool(self.content) or self.command == other.command)
 
@@ -144,7 +144,7 @@ class ResultFile:
                 fields = json.loads(line)
                 del fields["totals"], fields["dirty"]
                 results.append(Result(**fields))
-            except (ValueError, TypeError, KeyError):
+            except ValueError, TypeError, KeyError:
                 print(f"{self.path}:{number} is damaged and does not count; delete that line", file=sys.stderr)
         return results
 

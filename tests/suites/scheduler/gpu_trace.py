@@ -145,7 +145,7 @@ def measure(client: Client, pid: int, options: argparse.Namespace) -> None:
         poll(lambda: not any(node["spec"].get("taints") for node in client.items("/api/v1/nodes")), "ready nodes")
         print(f"creating {len(pods)} pods", flush=True)
         began, before = time.monotonic(), cpu_seconds(pid)
-        list(pool.map(client.create, map(pod_objects, pods, pods.values())))
+        list(pool.map(client.create, map(pod_objects, pods, pods.values(), strict=True)))
     # Repeated lists would add to the CPU time.
     poll(lambda: is_idle(pid), "an idle server")
     # The server may have closed this thread's idle connection. The next request opens another.

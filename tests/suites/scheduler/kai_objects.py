@@ -25,7 +25,7 @@ class SubGroup:
     constraint: Json | None
     min_member: int | None = None
     min_subgroups: int | None = None
-    children: list["SubGroup"] = field(default_factory=list)
+    children: list[SubGroup] = field(default_factory=list)
 
     def __getattr__(self, method: str) -> Any:
         if method in ("AddPodSet", "AddSubGroup"):

@@ -157,7 +157,7 @@ def check_gang(cluster: Cluster, gang: Gang, has_metrics: bool = True) -> None:
         assert is_refused()
         set_gpus(cluster, gang.enough)
         poll(is_bound, f"the binding of {gang.pods} pods in {namespace}", WAIT_SECONDS)
-    except (AssertionError, TimeoutError):
+    except AssertionError, TimeoutError:
         print(cluster.kubectl(f"get pods,podgroups.scheduling.run.ai --namespace {namespace} -o yaml"))
         raise
 

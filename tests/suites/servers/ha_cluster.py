@@ -115,18 +115,18 @@ class Feature:
     def download(self, options: argparse.Namespace) -> None:
         """Installs its programs, before the suite loses the network."""
 
-    def prepare(self, cluster: "Cluster") -> None:
+    def prepare(self, cluster: Cluster) -> None:
         """Changes the machines before anything runs on them."""
 
-    def flags(self, cluster: "Cluster", machine: Machine) -> list[str]:
+    def flags(self, cluster: Cluster, machine: Machine) -> list[str]:
         """Returns further flags for each start of a server or worker."""
         return []
 
-    def deploy(self, cluster: "Cluster") -> list[Writer]:
+    def deploy(self, cluster: Cluster) -> list[Writer]:
         """Creates its objects when the web application runs, and returns its clients."""
         return []
 
-    def check(self, cluster: "Cluster") -> None:
+    def check(self, cluster: Cluster) -> None:
         """Runs after each step."""
 
     def steps(self) -> list[Step]:
@@ -235,7 +235,7 @@ class Cluster:
             connection.request(method, path, body and json.dumps(body), headers)
             response = connection.getresponse()
             return response.status, json.load(response)
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, None
         finally:
             connection.close()

@@ -252,7 +252,7 @@ def main() -> None:
         cluster = Cluster(options, stack, [FEATURES[name] for name in FEATURES if name not in options.without])
         try:
             passed = run(cluster)
-        except (AssertionError, TimeoutError):
+        except AssertionError, TimeoutError:
             print(cluster.kubectl.attempt("get", "nodes,pods,endpointslices", "--all-namespaces").stdout)
             raise
     sys.exit(0 if passed else 1)

@@ -74,7 +74,7 @@ class Routes:
                 connection.sock = context.wrap_socket(connection.sock, server_hostname=host)
             connection.request("GET", path)
             return connection.getresponse().read().decode()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return ""
         finally:
             connection.close()

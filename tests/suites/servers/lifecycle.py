@@ -32,7 +32,7 @@ class Host:
     machine: Machine
     service: Service
 
-    def __init__(self, cluster: "Cluster", name: str, number: int, node: str, *command: str) -> None:
+    def __init__(self, cluster: Cluster, name: str, number: int, node: str, *command: str) -> None:
         self.cluster, self.name, self.number, self.node, self.command = cluster, name, number, node, command
         self.disk = cluster.scratch / name
         self.power = cluster.lab.stack.enter_context(contextlib.ExitStack())

@@ -46,7 +46,7 @@ def check_ciphers(address: str, port: int) -> None:
         try:
             with context.wrap_socket(socket.create_connection((address, port), 30)):
                 return True
-        except (ssl.SSLError, ConnectionResetError):
+        except ssl.SSLError, ConnectionResetError:
             return False
 
     assert connects("ECDHE+AES256+AESGCM") and not connects("ECDHE+CHACHA20"), f"{address}:{port}"

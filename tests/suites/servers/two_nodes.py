@@ -92,7 +92,7 @@ def run(options: argparse.Namespace, steps: Sequence[Callable[[TwoNodes], None]]
         cluster = TwoNodes(options, stack)
         try:
             run_steps(steps, cluster)
-        except (AssertionError, RuntimeError, TimeoutError):
+        except AssertionError, RuntimeError, TimeoutError:
             print(cluster.kubectl.attempt("get", "nodes,pods", "--all-namespaces", "--output=wide").stdout)
             print(cluster.kubectl.attempt("events", "--all-namespaces", "--types=Warning").stdout)
             raise

@@ -54,7 +54,7 @@ def request(address: str, path: str, seconds: float = 10) -> str | None:
         connection.request("GET", path)
         response = connection.getresponse()
         return response.read().decode() if response.status == http.HTTPStatus.OK else None
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return None
     finally:
         connection.close()

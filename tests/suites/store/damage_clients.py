@@ -207,7 +207,7 @@ class Load:
                     if result.get("canceled"):
                         following = max(following, int(result.get("compact_revision", 0)))
                         break
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 continue
             finally:
                 connection.close()

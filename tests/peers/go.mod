@@ -1,7 +1,10 @@
 // The real programs that the tests run beside Kelson: etcd, etcdctl and kubectl.
 module kelson.test/peers
 
-go 1.26.0
+go 1.27.0
+
+// The programs keep the defaults of the Go release that their projects name.
+godebug default=go1.26
 
 tool (
 	go.etcd.io/etcd/etcdctl/v3

@@ -1,6 +1,9 @@
 module kelson.dev/tests/upstream
 
-go 1.26.0
+go 1.27.0
+
+// The programs keep the defaults of the Go release that their projects name.
+godebug default=go1.26
 
 require (
 	github.com/google/cel-go v0.29.2

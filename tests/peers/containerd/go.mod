@@ -1,7 +1,10 @@
 // containerd as released, for the tests of real nodes.
 module kelson.test/containerd
 
-go 1.26.3
+go 1.27.0
+
+// The programs keep the defaults of the Go release that their projects name.
+godebug default=go1.26
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd

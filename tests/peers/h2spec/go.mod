@@ -1,7 +1,7 @@
 // h2spec as released, for the conformance tests of HTTP/2.
 module kelson.test/h2spec
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/summerwind/h2spec/cmd/h2spec
 

@@ -1,7 +1,7 @@
 // Helm as released, for the test that installs a chart.
 module kelson.test/helm
 
-go 1.26.0
+go 1.27.0
 
 tool helm.sh/helm/v4/cmd/helm
 

@@ -1,7 +1,7 @@
 // Programs in the images of the conformance tests. Libraries have the versions of tests/upstream, so that they are compiled once.
 module kelson.test/images
 
-go 1.26.0
+go 1.27.0
 
 require github.com/coredns/coredns v1.14.1
 

@@ -1,7 +1,7 @@
 // The libraries with which tests/suites/lib/go_modules.py builds operators. It has no code, so `go mod tidy` would empty it.
 module kelson.dev/tests/projects
 
-go 1.26.0
+go 1.27.0
 
 require (
 	k8s.io/api v0.36.3

@@ -1,7 +1,7 @@
 // What Terraform's provider for Azure does, with its own client library.
 module kelson.test/terraform
 
-go 1.26.5
+go 1.27.0
 
 require (
 	github.com/hashicorp/go-azure-helpers v0.81.1

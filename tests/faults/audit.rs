@@ -226,7 +226,7 @@ fn leases(evidence: &Evidence, found: &mut Vec<String>) {
                 found.push(format!("revision {revision} ends lease {id}, which nobody was granted"));
                 continue;
             };
-            let may_end = lease.revoked.map_or(u64::MAX, |at| at).min(promised(lease.renewed));
+            let may_end = lease.revoked.unwrap_or(u64::MAX).min(promised(lease.renewed));
             if *heard < may_end {
                 found.push(format!("lease {id} ended {} ns before its time, at revision {revision}", may_end - heard));
             }

@@ -56,13 +56,13 @@ impl Action {
         let (first, second) = match self {
             Action::Read { seen } => (Some(state).filter(|state| *state == seen), None),
             Action::Put { to } => (Some(Some(to)), None),
-            Action::Delete { found } => (Some(None).filter(|_| state.is_some() == found), None),
-            Action::Swap { from, to, result: Swapped::Done } => (Some(to).filter(|_| state == from), None),
+            Action::Delete { found } => ((state.is_some() == found).then_some(None), None),
+            Action::Swap { from, to, result: Swapped::Done } => ((state == from).then_some(to), None),
             Action::Swap { from, result: Swapped::Refused(seen), .. } => {
                 (Some(state).filter(|state| *state != from && *state == seen), None)
             }
             Action::MaybeWrite { to } => (Some(state), Some(to)),
-            Action::MaybeSwap { from, to } => (Some(state), Some(to).filter(|_| state == from)),
+            Action::MaybeSwap { from, to } => (Some(state), (state == from).then_some(to)),
         };
         first.into_iter().chain(second)
     }

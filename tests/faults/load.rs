@@ -347,7 +347,7 @@ pub async fn pairs(oracle: &Oracle, random: &mut StdRng, channel: Channel) -> Lo
         };
         let request = TxnRequest { compare: vec![compare], success: keys.map(write).to_vec(), failure: vec![] };
         let start = oracle.now();
-        let value = Some(value).filter(|_| !deletes);
+        let value = (!deletes).then_some(value);
         let answer = ask(client.txn(request)).await;
         let wrote = at != 0 || !deletes;
         let revision = match &answer {

@@ -110,7 +110,7 @@ impl Cache {
         let more = (bytes.len() as u64 + SLOT_OVERHEAD) * GROWTH;
         let grown = |limit: u64| (limit < self.budget).then(|| limit.saturating_add(more).min(self.budget));
         // Fails if the cache has its full size.
-        let _ = self.limit.fetch_update(Relaxed, Relaxed, grown);
+        let _ = self.limit.try_update(Relaxed, Relaxed, grown);
         self.insert(at, bytes);
     }
 

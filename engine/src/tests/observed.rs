@@ -25,7 +25,7 @@ impl Default for Observed {
 
 impl Backend for Observed {
     fn write(&self, batch: Batch) -> Result<(), Error> {
-        match self.writes_left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
+        match self.writes_left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)) {
             Ok(_) => self.inner.write(batch),
             Err(_) => Err(Error::Storage("disk full".into())),
         }

@@ -202,7 +202,7 @@ impl Queue {
 
     /// Adds a command. Returns it if the queue is full.
     fn insert(&self, waiting: QueuedCommand) -> Option<QueuedCommand> {
-        if self.free_places.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).is_err() {
+        if self.free_places.try_update(Ordering::Relaxed, Ordering::Relaxed, |free| free.checked_sub(1)).is_err() {
             return Some(waiting);
         }
         self.waiting.push(waiting);

@@ -154,11 +154,11 @@ async fn client(node: Node, shared: Arc<Shared>, seed: u64) {
 
 fn check(node: &Node, shared: &Shared, plan: &Plan) {
     let mut observations = shared.observations.lock();
-    for at in 0..KEYS {
+    for (at, calls) in observations.calls.iter_mut().enumerate() {
         let start = shared.tick();
         let action = Action::Read { seen: read(node, at) };
-        observations.calls[at].push(Call { start, end: shared.tick(), action });
-        if let Err(violation) = linear::check(&observations.calls[at]) {
+        calls.push(Call { start, end: shared.tick(), action });
+        if let Err(violation) = linear::check(calls) {
             panic!("{plan:?}, {}: {violation}", key(at));
         }
     }

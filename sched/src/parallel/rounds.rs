@@ -93,7 +93,7 @@ impl RoundHelper {
     pub fn help(&mut self) {
         let Shared { state, task } = &*self.shared;
         let enter = |now: u64| (now & OPEN != 0 && now / ROUND != self.last_round).then_some(now + 1);
-        let Ok(entered) = state.fetch_update(Ordering::Acquire, Ordering::Relaxed, enter) else { return };
+        let Ok(entered) = state.try_update(Ordering::Acquire, Ordering::Relaxed, enter) else { return };
         self.last_round = entered / ROUND;
 
         // SAFETY: this helper is counted, so the owner does not write the slot.

@@ -142,7 +142,7 @@ impl Naive {
     fn promised_volume(&self, key: &Key) -> Option<Arc<str>> {
         let bind = |held: &super::Held| {
             let bind = held.plan.bind.iter().find(|(claim, _)| *claim == key.1)?;
-            Some(bind.1.clone()).filter(|_| held.template.namespace == key.0)
+            (held.template.namespace == key.0).then(|| bind.1.clone())
         };
         self.promisees().find_map(bind)
     }
@@ -250,7 +250,7 @@ impl Naive {
                 let meant = (volume.capacity, name);
                 let better = self.meant(key, claim).is_some_and(|best| best == meant);
                 if better {
-                    return Some(name.clone()).filter(|_| reaches(volume, node) && !taken);
+                    return (reaches(volume, node) && !taken).then(|| name.clone());
                 }
                 continue;
             }

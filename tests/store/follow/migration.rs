@@ -98,8 +98,8 @@ fn three_members_take_over_under_writes_and_etcd_answers_no_more() {
 
     let content = ours.client(0).content();
     ours.command = Members::kelson(0).command;
-    for at in 0..3 {
-        ours.group.members[at].program.as_mut().unwrap().wait_for("the migration is complete", START);
+    for member in &mut ours.group.members {
+        member.program.as_mut().unwrap().wait_for("the migration is complete", START);
     }
     (0..3).for_each(|at| ours.group.kill(at));
     let ours = ours.started();

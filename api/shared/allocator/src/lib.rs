@@ -9,8 +9,8 @@ mod compare;
 mod thread_cache;
 
 use libmimalloc_sys::{
-    mi_manage_os_memory_ex, mi_option_large_os_pages, mi_option_set, mi_option_set_default,
-    mi_option_set_enabled_default, mi_option_t, mi_option_use_numa_nodes,
+    mi_arena_min_alignment, mi_manage_os_memory_ex, mi_option_allow_large_os_pages, mi_option_page_reclaim_on_free,
+    mi_option_purge_delay, mi_option_set, mi_option_set_default, mi_option_set_enabled_default,
 };
 
 // The C library's allocator is measurably slower here and keeps more memory.
@@ -51,12 +51,7 @@ extern "C" fn limit_arenas() {
 /// Memory that the allocator uses first, in bytes; a multiple of 32 MiB. It has small pages: a small store or cluster
 /// touches about a third of it, and would take all of it in huge ones. Growing on small pages halves the throughput of
 /// puts, because each page is cleared at its first use.
-const SMALL_PAGES: usize = (160 << 20) + ALIGNMENT;
-/// Boundary at which that memory begins, in bytes: what is before it is lost.
-const ALIGNMENT: usize = 64 << 10;
-
-/// The number of mimalloc's option `page_reclaim_on_free`, which the bindings leave out.
-const RECLAIM_ON_FREE: mi_option_t = 35;
+const SMALL_PAGES: usize = 160 << 20;
 
 /// Asks the system for huge pages beyond [`SMALL_PAGES`]. Reads of an index of millions of keys are spread over all of
 /// its memory, and with small pages most of the time of a write is TLB misses. `MIMALLOC_ALLOW_THP=0` in the
@@ -65,15 +60,19 @@ extern "C" fn reserve() {
     // SAFETY: the functions write the allocator's own options and list of arenas, which are initialized statically; no
     // other thread exists before `main`. The memory is fresh, zero, and never unmapped.
     unsafe {
-        mi_option_set_enabled_default(mi_option_large_os_pages, true);
+        mi_option_set_enabled_default(mi_option_allow_large_os_pages, true);
         // By default a thread takes back each full page of its own in which it frees a block. Tasks move between
         // threads, so each thread would come to keep nearly empty pages that no other one can fill.
-        mi_option_set_default(RECLAIM_ON_FREE, -1);
+        mi_option_set_default(mi_option_page_reclaim_on_free, -1);
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-        let start = libc::mmap(std::ptr::null_mut(), SMALL_PAGES, access, kind | libc::MAP_NORESERVE, -1, 0);
+        // An arena begins at such a boundary. The addresses around it are never touched, and so take no memory.
+        let alignment = mi_arena_min_alignment();
+        let mapped =
+            libc::mmap(std::ptr::null_mut(), SMALL_PAGES + alignment, access, kind | libc::MAP_NORESERVE, -1, 0);
         // Without this memory, or where the system has no huge pages, the allocator does as always.
-        if start != libc::MAP_FAILED {
+        if mapped != libc::MAP_FAILED {
+            let start = mapped.map_addr(|address| address.next_multiple_of(alignment));
             libc::madvise(start, SMALL_PAGES, libc::MADV_NOHUGEPAGE);
             mi_manage_os_memory_ex(start, SMALL_PAGES, true, false, true, -1, false, std::ptr::null_mut());
         }
@@ -87,26 +86,39 @@ pub fn use_small_pages() {
     unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) };
 }
 
-/// The bindings leave it out: it stands before the number of NUMA nodes.
-const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
-
 /// Keeps freed memory from now on and does not return it to the system. For measurements: page faults on fresh memory
 /// may be half of a run's time, and vary from run to run.
 pub fn keep_what_is_freed() {
     // SAFETY: the function writes one of the allocator's own options, which any thread reads at any time.
-    unsafe { mi_option_set(PURGE_DELAY, -1) }
+    unsafe { mi_option_set(mi_option_purge_delay, -1) }
 }
 
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
     use std::sync::Barrier;
 
-    /// The defaults of its neighbours show that a new release of mimalloc has not moved the option.
     #[test]
     fn pages_are_not_reclaimed_when_a_block_is_freed() {
         // SAFETY: the function reads one of the allocator's own options.
-        let value = |offset| unsafe { libmimalloc_sys::mi_option_get(super::RECLAIM_ON_FREE + offset) };
-        assert_eq!([-1, 0, 1].map(value), [10_000, -1, 2]);
+        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(super::mi_option_page_reclaim_on_free) }, -1);
+    }
+
+    /// mimalloc refuses an arena without a word if it is not aligned as its version needs.
+    #[test]
+    fn the_first_arena_has_small_pages() {
+        let block = std::hint::black_box(Box::new([1_u8; 64]));
+        let address = block.as_ptr().addr();
+        let maps = std::fs::read_to_string("/proc/self/smaps").unwrap();
+        let has_block = |line: &str| {
+            let (start, end) = line.split_once(' ')?.0.split_once('-')?;
+            let range = usize::from_str_radix(start, 16).ok()?..usize::from_str_radix(end, 16).ok()?;
+            range.contains(&address).then_some(())
+        };
+        let mut lines = maps.lines().skip_while(|line| has_block(line).is_none());
+        let flags = lines.find(|line| line.starts_with("VmFlags:")).unwrap();
+        // A kernel without huge pages has no flag for them.
+        let has_huge_pages = std::fs::exists("/sys/kernel/mm/transparent_hugepage").unwrap();
+        assert_eq!(flags.contains(" nh"), has_huge_pages, "{flags}");
     }
 
     #[test]

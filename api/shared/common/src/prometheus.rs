@@ -148,7 +148,7 @@ impl Histogram {
         let bucket = self.bounds.partition_point(|bound| *bound < value);
         self.counts[bucket].fetch_add(times, Relaxed);
         let added = value * times as f64;
-        let _ = self.sum.fetch_update(Relaxed, Relaxed, |sum| Some((f64::from_bits(sum) + added).to_bits()));
+        let _ = self.sum.try_update(Relaxed, Relaxed, |sum| Some((f64::from_bits(sum) + added).to_bits()));
     }
 
     pub fn observe_duration(&self, time: Duration) {

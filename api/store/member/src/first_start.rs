@@ -110,7 +110,7 @@ mod tests {
         let asking = async {
             let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
             let mut rest = Vec::new();
-            tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut rest).await.map_or(0, |read| read)
+            tokio::io::AsyncReadExt::read_to_end(&mut stream, &mut rest).await.unwrap_or(0)
         };
         assert_eq!(refusing_connections([Socket::Tcp(listener)].iter(), asking).await, 0);
     }

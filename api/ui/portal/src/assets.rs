@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_wire::kube::Body;
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 use crate::response::{text, typed};
 
@@ -23,10 +23,11 @@ const FILES: &[(&str, &str, &str)] = &[
 ];
 
 /// An icon of `assets/icons.txt`, as a decoration beside a text.
-pub fn icon(name: &str) -> Markup {
+pub fn icon(name: &str) -> Html {
     let mut icons = include_str!("../assets/icons.txt").lines().filter_map(|line| line.split_once(' '));
     let shapes = icons.find(|(known, _)| *known == name).map_or("", |(_, shapes)| shapes);
-    html! { svg.icon viewBox="0 0 24 24" width="16" height="16" aria-hidden="true" { (PreEscaped(shapes)) } }
+    let shapes = Html::from_already_escaped_const(shapes);
+    html! { svg.icon viewBox="0 0 24 24" width="16" height="16" aria-hidden="true" { (shapes) } }
 }
 
 /// The files that pages load.

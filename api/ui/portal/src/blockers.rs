@@ -5,7 +5,7 @@ use kelson_objects::json_view;
 use kelson_objects::policy::PodDisruptionBudgetStatus;
 use kelson_wire::kube::{ApiError, LabelSelector, ObjectMeta};
 use kelson_wire::url::{field_equals, format_url};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::api::{Api, escape};
@@ -72,7 +72,7 @@ pub struct Blocker {
 
 impl Blocker {
     /// One sentence with links to pages of the cluster.
-    pub fn html(&self, base: &str) -> Markup {
+    pub fn html(&self, base: &str) -> Html {
         let node = ObjectMeta { name: self.node.as_str().into(), ..ObjectMeta::default() };
         let status = &self.budget.status;
         html! {
@@ -92,7 +92,7 @@ pub async fn strict_budgets(api: &Api) -> Result<Vec<Budget>, ApiError> {
 }
 
 /// Says that the budgets could not be read.
-pub fn unchecked(reason: &str) -> Markup {
+pub fn unchecked(reason: &str) -> Html {
     html! { p.notice.gap { "Disruption budgets were not checked: " (reason) } }
 }
 

@@ -2,12 +2,12 @@
 
 use http::Response;
 use kelson_wire::kube::{ApiError, Body};
-use maud::Markup;
+use maud::Html;
 
 /// A page without the frame around it.
 pub struct Page {
     pub title: String,
-    pub body: Markup,
+    pub body: Html,
     /// [`crate::resource::Resource::id`] of the tables whose changes change the page, or [`crate::live::REGION`].
     pub live: Vec<String>,
 }
@@ -16,7 +16,7 @@ pub struct Page {
 pub enum Reply {
     Page(Page),
     /// HTML that a script asked for, without a frame.
-    Fragment(Markup),
+    Fragment(Html),
     /// After a form: go there.
     Redirect(String),
     /// A stream of server-sent events.

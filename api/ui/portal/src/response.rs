@@ -4,7 +4,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 use kelson_wire::kube::{Body, full};
 
-pub fn html(status: StatusCode, markup: maud::Markup) -> Response<Body> {
+pub fn html(status: StatusCode, markup: maud::Html) -> Response<Body> {
     typed(status, "text/html; charset=utf-8", markup.into_string())
 }
 

@@ -1,6 +1,6 @@
 //! Severity of a status, and its colour and sign on a page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::any_object::Condition;
 
@@ -75,7 +75,7 @@ impl StatusLevel {
     }
 
     /// A status with the colour and the sign of this level. What is fine has neither.
-    pub fn mark(self, text: &str) -> Markup {
+    pub fn mark(self, text: &str) -> Html {
         let (class, sign) = match self {
             StatusLevel::Trouble => ("s err", "✕"),
             StatusLevel::Risk => ("s wrn", "!"),
@@ -87,7 +87,7 @@ impl StatusLevel {
 }
 
 /// A status with the colour and sign that it deserves.
-pub fn status(text: &str) -> Markup {
+pub fn status(text: &str) -> Html {
     StatusLevel::of(text).mark(text)
 }
 

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use kelson_wire::kube::timestamp;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Seconds since 1970.
 pub fn unix(at: SystemTime) -> i64 {
@@ -74,7 +74,7 @@ pub fn parse_duration(text: &str) -> Option<i64> {
 }
 
 /// The age of `at`, with the full time on hover.
-pub fn age(at: i64, now: i64) -> Markup {
+pub fn age(at: i64, now: i64) -> Html {
     let full = rfc3339(at);
     html! { time datetime=(full) title=(full) { (duration(now - at)) } }
 }

@@ -108,7 +108,7 @@ impl Frame {
 /// Checksum of everything after the header except tags, including the padding.
 fn body_crc(raw: &[u8]) -> u32 {
     let mut from = HEAD;
-    raw.chunks_exact(SECTOR).fold(0, |crc, sector| {
+    raw.as_chunks::<SECTOR>().0.iter().fold(0, |crc, sector| {
         let data = &sector[std::mem::take(&mut from)..DATA];
         crc32c::crc32c_append(crc, data)
     })
@@ -197,7 +197,7 @@ pub(super) fn next(raw: &[u8], number: u64) -> Result<Found, String> {
                 let body = data(body, HEAD, head.length).ok_or("a frame ends early")?;
                 return Ok(Found::Frame { body, size });
             }
-            if there.is_some_and(|there| there.chunks_exact(SECTOR).all(arrived)) {
+            if there.is_some_and(|there| there.as_chunks::<SECTOR>().0.iter().all(|sector| arrived(sector))) {
                 return Err(format!("frame {number} is damaged"));
             }
         }

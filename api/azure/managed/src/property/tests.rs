@@ -52,7 +52,7 @@ fn recorded_properties_come_back_and_refused_ones_are_named() {
             (State::Recorded, _) if property.path == "spotMaxPrice" => {}
             (State::Recorded, (pointer, created)) => {
                 let document = created.unwrap_or_else(|error| panic!("{}: {error}", property.path)).document();
-                let expected = Some(sample(property)).filter(|_| !property.is("secret"));
+                let expected = (!property.is("secret")).then(|| sample(property));
                 assert_eq!(document.pointer(&pointer), expected.as_ref(), "{}", property.path);
             }
             // It needs the data plane of Cilium.

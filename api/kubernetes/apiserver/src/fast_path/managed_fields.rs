@@ -150,7 +150,7 @@ impl<'a> EntryText<'a> {
         (fields, *rest) = rest.split_at_checked(json_scan::value_end(rest.as_bytes(), 0)?)?;
         let mut string = |head: &str| {
             let (text, after) = rest.strip_prefix(head)?.split_once('"')?;
-            *rest = Some(after).filter(|_| is_plain(text))?;
+            *rest = is_plain(text).then_some(after)?;
             Some(text)
         };
         let manager = string(r#","manager":""#)?;

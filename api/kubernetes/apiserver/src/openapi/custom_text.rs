@@ -253,7 +253,7 @@ impl<'a> Schema<'a> {
         let properties = own
             .map(|own| own.iter().map(|(name, schema)| (&**name, schema)).filter(|(name, _)| is_own(name)).collect());
         Reduced {
-            kind: Some(&*self.kind).filter(|_| !self.is_nullable && !says_nothing),
+            kind: (!self.is_nullable && !says_nothing).then_some(&*self.kind),
             items,
             properties: properties.or(has_metadata.then(Vec::new)),
             has_metadata,

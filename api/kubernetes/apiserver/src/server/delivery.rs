@@ -70,7 +70,7 @@ impl<'a> Delivery<'a> {
         let turn = account.turn_within(self.request_timeout / 4).await.ok_or_else(StatusError::too_many_requests)?;
 
         // The frames of a watch or a stream wait for room themselves.
-        self.turn = Some(turn).filter(|_| self.span == Span::Document);
+        self.turn = (self.span == Span::Document).then_some(turn);
         Ok(())
     }
 

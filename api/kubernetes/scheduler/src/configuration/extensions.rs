@@ -21,9 +21,7 @@ pub(crate) const OPTIONAL_PLUGINS: &[OptionalPlugin] = &[
     OptionalPlugin {
         name: "Queues",
         points: &[],
-        read: |args, state, into| {
-            into.queues = Some(QueueSettings::read(args)).filter(|_| state.is_enabled == Some(true))
-        },
+        read: |args, state, into| into.queues = (state.is_enabled == Some(true)).then_some(QueueSettings::read(args)),
     },
     // Packing.
     super::packing::PACKING,

@@ -293,7 +293,7 @@ impl Model {
             return (Some(stale.clone()), Some("deletion of ResourceClaim completed"));
         }
         if template.claims.is_empty() && template.device_backed.is_empty() {
-            return (None, Some("no new claims to deallocate").filter(|_| diagnosis.refusal.is_none()));
+            return (None, diagnosis.refusal.is_none().then_some("no new claims to deallocate"));
         }
         match &diagnosis.refusal {
             Some(refusal) if refusal.filter() == Filter::DynamicResources => {

@@ -55,10 +55,7 @@ impl CustomCa {
 fn pem_text(file: &[u8]) -> Result<String> {
     let text = match file {
         // Windows PowerShell writes UTF-16.
-        [0xff, 0xfe, rest @ ..] => {
-            let units: Vec<_> = rest.chunks_exact(2).map(|unit| u16::from_le_bytes([unit[0], unit[1]])).collect();
-            String::from_utf16_lossy(&units)
-        }
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le_lossy(rest),
         _ => String::from_utf8_lossy(file).into(),
     };
     // `cat` leaves byte order marks, and joins two markers where a file lacks its last line end.

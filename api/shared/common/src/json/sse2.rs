@@ -31,7 +31,7 @@ fn end_with_sse2(text: &[u8], at: usize) -> Option<usize> {
         let mut escaped = std::mem::take(&mut first_escaped);
         let mut escapes = backslashes & !escaped;
         while escapes != 0 {
-            let lowest = escapes & escapes.wrapping_neg();
+            let lowest = escapes.isolate_lowest_one();
             escaped |= lowest << 1;
             first_escaped = lowest >> 63;
             escapes &= !(lowest | (lowest << 1));

@@ -53,7 +53,7 @@ impl Passwords {
 
     /// Takes as long as [`Passwords::verify`], so that the response time does not reveal whether a user exists.
     pub(super) async fn verify_unknown_user(&self, password: String) -> Result<(), Status> {
-        let hash = format!("$2a${:02}${}{UNKNOWN_USER_HASH}", self.cost, &"."[..].repeat(22));
+        let hash = format!("$2a${:02}${}{UNKNOWN_USER_HASH}", self.cost, ".".repeat(22));
         self.verify(password, hash.into()).await.map(|_| ())
     }
 

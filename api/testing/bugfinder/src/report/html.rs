@@ -1,6 +1,6 @@
 //! The report as one HTML page, without scripts or other files.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::model::{Failure, Report};
 use super::summary::{OUTCOMES, printable};
@@ -20,7 +20,7 @@ impl Report {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'";
                     title { (self.verdict()) " · " (self.scenario) }
-                    style { (PreEscaped(include_str!("report.css"))) }
+                    style { (Html::from_already_escaped_const(include_str!("report.css"))) }
                 }
                 body {
                     main {
@@ -39,7 +39,7 @@ impl Report {
         printable(&page.into_string())
     }
 
-    fn header(&self) -> Markup {
+    fn header(&self) -> Html {
         html! {
             h1 { "kelson check: " span.failed[!self.has_passed()] { (self.verdict()) } }
             dl {
@@ -58,7 +58,7 @@ impl Report {
         }
     }
 
-    fn failure_section(&self, number: usize, failure: &Failure) -> Markup {
+    fn failure_section(&self, number: usize, failure: &Failure) -> Html {
         html! {
             section id={ "failure-" (number) } {
                 h2 { "Failure " (number) }
@@ -92,7 +92,7 @@ impl Report {
         }
     }
 
-    fn runs_section(&self) -> Markup {
+    fn runs_section(&self) -> Html {
         html! {
             section {
                 h2 { "Runs with faults" }

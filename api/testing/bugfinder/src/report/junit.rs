@@ -1,6 +1,6 @@
 //! The report as JUnit XML: one test case for each run. maud's elements and escapes are valid in XML too.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::model::{Failure, Report, Run};
 use super::summary::{Outcome, printable};
@@ -45,7 +45,7 @@ impl Report {
         format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{}\n", printable(&document.into_string()))
     }
 
-    fn test_case(&self, run: &Run) -> Markup {
+    fn test_case(&self, run: &Run) -> Html {
         let failures = Vec::from_iter(self.failures.iter().filter(|failure| run.has(failure)));
         html! {
             testcase classname=(self.scenario) name=(run.name) time=(format!("{:.3}", run.duration.as_secs_f64())) {

@@ -7,7 +7,7 @@ use kelson_objects::Object;
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_wire::kube::FailureCause;
 use kelson_wire::url::format_url;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::object::rollout::comparison;
@@ -196,7 +196,7 @@ async fn write(form: &Form<'_>, resource: &Resource, change: &Change, object: &V
     api.write(Method::POST, &format!("{}?{query}", resource.collection(&change.namespace)), JSON, object).await
 }
 
-fn frame(body: Markup) -> Reply {
+fn frame(body: Html) -> Reply {
     let body = html! {
         h1 { "Apply YAML" }
         p.sub { "Creates objects, or updates those that exist. You review the result before anything changes." }
@@ -205,7 +205,7 @@ fn frame(body: Markup) -> Reply {
     Reply::Page(Page { title: "Apply YAML".into(), body, live: Vec::new() })
 }
 
-fn examples(request: &Request) -> Markup {
+fn examples(request: &Request) -> Html {
     let resources = templates::TEMPLATES.iter().filter_map(|(id, _)| request.resources.by_id(id));
     let url = |id: &str| {
         Query::default().with("ns", request.query.get("ns")).with("template", id).to_url(&request.at("/apply"))
@@ -215,7 +215,7 @@ fn examples(request: &Request) -> Markup {
     } } }
 }
 
-fn edit(form: &Form, yaml: &str, problems: &[Problem]) -> Markup {
+fn edit(form: &Form, yaml: &str, problems: &[Problem]) -> Html {
     let has_conflict = problems.iter().any(|problem| problem.is_conflict);
     html! {
         form.editor action=(form.request.at("/apply")) method="post" {
@@ -233,7 +233,7 @@ fn edit(form: &Form, yaml: &str, problems: &[Problem]) -> Markup {
     }
 }
 
-fn review(form: &Form, yaml: &str, changes: &[Change]) -> Markup {
+fn review(form: &Form, yaml: &str, changes: &[Change]) -> Html {
     html! {
         section.review aria-labelledby="review" {
             h2 #review { "Apply " (count(changes.len(), "object")) "?" }
@@ -261,7 +261,7 @@ fn review(form: &Form, yaml: &str, changes: &[Change]) -> Markup {
     }
 }
 
-fn table(changes: &[Change], is_planned: bool) -> Markup {
+fn table(changes: &[Change], is_planned: bool) -> Html {
     let rows = html! { @for change in changes { tr {
         td { @if is_planned { (change.name) } @else { a href=(change.url) { (change.name) } } }
         td { (change.kind) }

@@ -1,6 +1,6 @@
 //! Bar charts of amounts that have two parts, such as spent and still to come.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// One bar. Its solid part is a share of the whole.
 pub struct Bar {
@@ -15,7 +15,7 @@ pub struct Bar {
 const MAX_BARS: usize = 12;
 
 /// A chart with the first bars from left to right. `parts` names the solid part and the rest.
-pub fn draw(title: &str, parts: [&str; 2], bars: &[Bar]) -> Markup {
+pub fn draw(title: &str, parts: [&str; 2], bars: &[Bar]) -> Html {
     let most = bars.iter().map(|bar| bar.whole).max().unwrap_or(0).max(1);
     let width = |amount: i64| format!("{:.2}", amount.clamp(0, most) as f64 * 100.0 / most as f64);
     html! {

@@ -3,7 +3,7 @@
 use futures_util::stream::{self, StreamExt};
 use http::Method;
 use kelson_wire::kube::ObjectKey;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::object::dependents;
 use super::parts::landmark_grid;
@@ -56,7 +56,7 @@ pub async fn allowed(request: &Request, resource: &Resource) -> Vec<(&'static st
 }
 
 /// Puts a table with boxes into a form with the actions. The style sheet shows them once a row is selected.
-pub fn form(resource: &Resource, actions: &[(&str, &str)], table: &Markup) -> Markup {
+pub fn form(resource: &Resource, actions: &[(&str, &str)], table: &Html) -> Html {
     html! {
         @if actions.is_empty() { (table) } @else {
             form.select action={ (resource.base) "/bulk/" (resource.id()) } {
@@ -106,7 +106,7 @@ async fn review(
     action: &str,
     heading: &str,
     keys: &[&str],
-) -> Result<Markup, Failure> {
+) -> Result<Html, Failure> {
     // Read now and not from a table, which may lag: the uids decide which objects are deleted.
     let paths = keys.iter().map(|key| ObjectKey::parse(key)).map(|key| resource.object(key.namespace, key.name));
     let reads: Vec<_> = paths.map(|path| async move { request.account.api.get::<AnyObject>(&path).await }).collect();
@@ -151,7 +151,7 @@ async fn review(
 }
 
 /// The review of a drain, with the pods that would be lost.
-async fn drain(request: &Request, resource: &Resource, nodes: &[&str]) -> Result<Markup, Failure> {
+async fn drain(request: &Request, resource: &Resource, nodes: &[&str]) -> Result<Html, Failure> {
     let mut lost = Vec::new();
     for &name in nodes {
         let subject =
@@ -195,7 +195,7 @@ async fn change(request: &Request, resource: &Resource, action: &str, key: &str,
     actions::run(&subject, action, uid).await.map(drop)
 }
 
-fn outcome(resource: &Resource, all: usize, failed: &[(String, String)]) -> Markup {
+fn outcome(resource: &Resource, all: usize, failed: &[(String, String)]) -> Html {
     let names: Vec<&str> = failed.iter().map(|(key, _)| key.as_str()).collect();
     let rows = html! { @for (key, why) in failed { tr { td { a href=(object_url(resource, key)) { (key) } } td.why { (why) } } } };
     html! {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kelson_common::sort;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::format::{count, decimal, plain};
@@ -91,7 +91,7 @@ fn read_arrays(answer: &LogTable, columns: &[usize], name: impl Fn(&[Value], usi
 }
 
 /// The chart, with `unit` for the values of its axis. The page has the same values as text.
-pub fn draw(series: &[Series], unit: fn(f64) -> String) -> Markup {
+pub fn draw(series: &[Series], unit: fn(f64) -> String) -> Html {
     let times = || series.iter().flat_map(|series| series.points.iter().map(|(time, _)| *time));
     let from = times().min().unwrap_or(0);
     let to = times().max().unwrap_or(1);

@@ -1,6 +1,6 @@
 //! The YAML editor of a form. Without scripts it is a text area.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::manifest::Problem;
 use crate::request::Call;
@@ -11,7 +11,7 @@ pub fn sent(call: &Call, name: &str) -> String {
 }
 
 /// The problems of a text, and the field `text`. The script marks each problem at its line.
-pub fn field(call: &Call, text: &str, problems: &[Problem]) -> Markup {
+pub fn field(call: &Call, text: &str, problems: &[Problem]) -> Html {
     html! {
         @for Problem { line, message, .. } in problems {
             p.notice.err data-line=[line] data-message=(message) role="alert" { "✕ " @if let Some(line) = line { "Line " (line) ": " } (message) }
@@ -23,6 +23,6 @@ pub fn field(call: &Call, text: &str, problems: &[Problem]) -> Markup {
 }
 
 /// The keys of the editor.
-pub fn keys() -> Markup {
+pub fn keys() -> Html {
     html! { span.muted.keys { kbd { "Ctrl Enter" } " reviews. " kbd { "Esc" } " " kbd { "Tab" } " leaves the editor." } }
 }

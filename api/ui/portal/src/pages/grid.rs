@@ -1,6 +1,6 @@
 //! A table of objects as HTML, with links, signs for trouble, and headers that sort.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::query::Query;
 use crate::request::Request;
@@ -57,7 +57,7 @@ impl<'a> Grid<'a> {
         !column.is_wide || self.is_wide || is_needed
     }
 
-    pub fn html<R: AsRef<Row>>(&self, request: &Request, rows: &[R]) -> Markup {
+    pub fn html<R: AsRef<Row>>(&self, request: &Request, rows: &[R]) -> Html {
         let columns: Vec<(usize, &Column)> =
             self.columns.iter().enumerate().filter(|(_, column)| self.shows(column)).collect();
         let caption = &self.resource.kind;
@@ -79,7 +79,7 @@ impl<'a> Grid<'a> {
         }
     }
 
-    fn header(&self, at: usize, column: &Column) -> Markup {
+    fn header(&self, at: usize, column: &Column) -> Html {
         let class = class(column);
         let Some((order, query, path)) = &self.order else {
             return html! { th scope="col" class=[class] { (column.name) } };
@@ -102,7 +102,7 @@ impl<'a> Grid<'a> {
         }
     }
 
-    fn row(&self, request: &Request, row: &Row, columns: &[(usize, &Column)]) -> Markup {
+    fn row(&self, request: &Request, row: &Row, columns: &[(usize, &Column)]) -> Html {
         html! {
             tr data-key=(row.key()) {
                 @if self.can_select { td { input type="checkbox" name="o" value=(row.key()) aria-label={ "Select " (row.name) }; } }
@@ -122,7 +122,7 @@ impl<'a> Grid<'a> {
         }
     }
 
-    fn value(&self, request: &Request, row: &Row, column: &Column, at: usize, text: &str) -> Markup {
+    fn value(&self, request: &Request, row: &Row, column: &Column, at: usize, text: &str) -> Html {
         let link = match column.name.as_str() {
             "Name" => Some(self.resource.object_url(&row.namespace, &row.name)),
             "Node" if text != "<none>" => request.link("", "nodes", "", text),

@@ -2,7 +2,7 @@
 
 use kelson_common::sort;
 use kelson_objects::documents::VersionInfo;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::attention::{self, Share, Survey};
 use super::list::{create_button, namespace_chooser};
@@ -70,7 +70,7 @@ async fn load(request: &Request, survey: &Survey<'_>) -> Option<[ResourceLoad; 2
     Some([used, all])
 }
 
-fn namespaces(request: &Request, survey: &Survey) -> Markup {
+fn namespaces(request: &Request, survey: &Survey) -> Html {
     let mut all: Vec<(&String, &Share)> = survey.namespaces.iter().collect();
     sort::by_key(&mut all, |(_, pods)| std::cmp::Reverse((pods.total - pods.part, pods.total)));
     let url = |name: &str, path: &str| Query::default().with("ns", name).to_url(&request.at(path));

@@ -1,6 +1,6 @@
 //! The frame around each page: header, navigation, dialogs.
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::api::escape;
 use crate::assets::icon;
@@ -27,7 +27,7 @@ pub struct Frame<'a> {
     pub call: &'a Call,
     pub user: &'a str,
     /// What the pages are about, beside the name of the product.
-    pub place: Markup,
+    pub place: Html,
     pub home: String,
     pub navigation: Vec<Section>,
 }
@@ -80,7 +80,7 @@ fn icon_of(label: &str) -> &'static str {
 }
 
 /// A whole document.
-pub fn page(frame: &Frame, page: &Page, theme: &str) -> Markup {
+pub fn page(frame: &Frame, page: &Page, theme: &str) -> Html {
     let call = frame.call;
     let keys = || frame.navigation.iter().flat_map(|section| &section.links).filter(|link| !link.key.is_empty());
     let body = html! {
@@ -121,7 +121,7 @@ pub fn page(frame: &Frame, page: &Page, theme: &str) -> Markup {
 }
 
 /// The part of a page that changes. A script asks for it alone.
-pub fn fragment(page: &Page) -> Markup {
+pub fn fragment(page: &Page) -> Html {
     let live: Vec<String> = page.live.iter().map(|id| format!("t={}", escape(id))).collect();
     html! {
         main #main tabindex="-1" data-title=(page.title) data-live=[(!live.is_empty()).then(|| live.join("&"))] { (page.body) }
@@ -129,11 +129,11 @@ pub fn fragment(page: &Page) -> Markup {
 }
 
 /// A document without navigation, for users that are not signed in.
-pub fn bare(shared: &PortalState, title: &str, body: Markup, theme: &str) -> Markup {
+pub fn bare(shared: &PortalState, title: &str, body: Html, theme: &str) -> Html {
     document(shared, title, html! { main.bare #main { (body) } }, theme, "")
 }
 
-fn document(shared: &PortalState, title: &str, body: Markup, theme: &str, base: &str) -> Markup {
+fn document(shared: &PortalState, title: &str, body: Html, theme: &str, base: &str) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" data-theme=[(!theme.is_empty()).then_some(theme)] data-base=(base) {
@@ -150,7 +150,7 @@ fn document(shared: &PortalState, title: &str, body: Markup, theme: &str, base: 
     }
 }
 
-fn navigation(frame: &Frame) -> Markup {
+fn navigation(frame: &Frame) -> Html {
     let url = frame.call.url();
     let path = |url: &str| url.split('?').next().unwrap_or_default().to_string();
     let current = path(&url);

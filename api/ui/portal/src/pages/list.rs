@@ -1,7 +1,7 @@
 //! Any resource as a table with the API's own columns.
 
 use bytes::Bytes;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::grid::Grid;
 use super::parts::gap;
@@ -81,7 +81,7 @@ fn order(text: &str, columns: &[Column]) -> Order {
 }
 
 /// The menu of namespaces for a form that leads to `path`. It names those in which the user can see `resource`.
-pub async fn namespace_chooser(request: &Request, path: &str, resource: Option<&Resource>) -> Markup {
+pub async fn namespace_chooser(request: &Request, path: &str, resource: Option<&Resource>) -> Html {
     let chosen = request.namespaces();
     let mut names: std::collections::BTreeSet<String> = chosen.iter().chain(&request.own_namespaces).cloned().collect();
     let mut sees_all = false;
@@ -113,7 +113,7 @@ pub async fn namespace_chooser(request: &Request, path: &str, resource: Option<&
 }
 
 /// The link to the editor for new objects, if the user may create `resource`. `template` is a resource's id, or empty.
-pub async fn create_button(request: &Request, resource: Option<&Resource>, template: &str) -> Markup {
+pub async fn create_button(request: &Request, resource: Option<&Resource>, template: &str) -> Html {
     let Some(resource) = resource else { return html! {} };
     let namespace = request.namespaces().into_iter().next().unwrap_or_default();
     let url = Query::default().with("ns", &namespace).with("template", template).to_url(&request.at("/apply"));
@@ -121,7 +121,7 @@ pub async fn create_button(request: &Request, resource: Option<&Resource>, templ
     html! { @if is_allowed { a.button.primary href=(url) { (icon("plus")) "Create" } } }
 }
 
-fn summary(snapshot: &Snapshot, selection: &Selection) -> Markup {
+fn summary(snapshot: &Snapshot, selection: &Selection) -> Html {
     let all = snapshot.rows.len() + snapshot.missing;
     html! {
         @if selection.total == snapshot.rows.len() { (number(all)) } @else { (number(selection.total)) " of " (number(all)) }
@@ -131,7 +131,7 @@ fn summary(snapshot: &Snapshot, selection: &Selection) -> Markup {
     }
 }
 
-fn nothing(request: &Request, resource: &Resource) -> Markup {
+fn nothing(request: &Request, resource: &Resource) -> Html {
     html! {
         "No " (title(resource)) " here."
         @if !request.query.get("q").is_empty() || !request.namespaces().is_empty() {
@@ -140,7 +140,7 @@ fn nothing(request: &Request, resource: &Resource) -> Markup {
     }
 }
 
-fn tools(request: &Request, path: &str, chooser: &Markup) -> Markup {
+fn tools(request: &Request, path: &str, chooser: &Html) -> Html {
     let query = &request.query;
     let wide = if query.get("wide") == "1" { "" } else { "1" };
     html! {
@@ -158,7 +158,7 @@ fn tools(request: &Request, path: &str, chooser: &Markup) -> Markup {
     }
 }
 
-fn pager(request: &Request, path: &str, selection: &Selection) -> Markup {
+fn pager(request: &Request, path: &str, selection: &Selection) -> Html {
     let first = selection.first;
     let total = selection.total;
     let page = |number: usize| request.query.with("page", &(number + 1).to_string()).to_url(path);

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kelson_wire::kube::ApiError;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::chart;
@@ -127,7 +127,7 @@ pub async fn page(call: &Call, api: &Api, clusters: Option<&[&str]>) -> Result<R
     Ok(Reply::Page(Page { title: "Log queries".into(), body, live: Vec::new() }))
 }
 
-fn shown(call: &Call, answer: &LogTable) -> Markup {
+fn shown(call: &Call, answer: &LogTable) -> Html {
     let is_number = |column: &LogColumn| matches!(column.kind.as_str(), "int" | "long" | "real" | "decimal");
     let columns: Vec<(&str, &str)> =
         answer.columns.iter().map(|column| (column.name.as_str(), if is_number(column) { "n" } else { "" })).collect();
@@ -146,7 +146,7 @@ fn shown(call: &Call, answer: &LogTable) -> Markup {
     }
 }
 
-fn cell(now: i64, value: &Value, column: &LogColumn) -> Markup {
+fn cell(now: i64, value: &Value, column: &LogColumn) -> Html {
     let text = plain(value);
     match time::parse(&text).filter(|_| column.kind == "datetime") {
         Some(at) => {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kelson_common::sort;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use crate::format::{counted, number};
@@ -101,7 +101,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     Ok(Reply::Page(Page { title: "Nodes".into(), body, live: request.live(&[("", "nodes"), ("", "pods")]) }))
 }
 
-fn choice(request: &Request, name: &str, label: &str, values: &[(&str, &str)]) -> Markup {
+fn choice(request: &Request, name: &str, label: &str, values: &[(&str, &str)]) -> Html {
     html! {
         span.choice {
             span.muted { (label) }
@@ -184,7 +184,7 @@ fn name(request: &Request, groups: &[Group]) -> Result<Reply, Failure> {
 }
 
 /// Sums of each group: the same as the map, for readers of text.
-fn totals(request: &Request, by: &str, usage: &NodeUsage, groups: &[Group]) -> Markup {
+fn totals(request: &Request, by: &str, usage: &NodeUsage, groups: &[Group]) -> Html {
     let label = if by == "zone" { Some(ZONE_LABEL) } else { None };
     html! {
         div.scroll tabindex="0" role="region" aria-label="Totals" {
@@ -235,7 +235,7 @@ fn group_url(request: &Request, label: Option<&str>, by: &str, group: &Group) ->
 }
 
 /// A bar of a hundred units. An attribute, because the security policy forbids styles in the text.
-pub fn bar(percent: u8) -> Markup {
+pub fn bar(percent: u8) -> Html {
     html! {
         svg.bar viewBox="0 0 100 8" width="100" height="8" aria-hidden="true" {
             rect.track width="100" height="8" {}

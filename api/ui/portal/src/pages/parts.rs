@@ -1,18 +1,18 @@
 //! Parts that many pages share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// A table with these columns, each a name and a class; numeric ones have the class `n`.
-pub fn grid(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+pub fn grid(label: &str, columns: &[(&str, &str)], rows: &Html) -> Html {
     grid_with_role("group", label, columns, rows)
 }
 
 /// A [`grid`] that screen readers list among the landmarks of the page.
-pub fn landmark_grid(label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+pub fn landmark_grid(label: &str, columns: &[(&str, &str)], rows: &Html) -> Html {
     grid_with_role("region", label, columns, rows)
 }
 
-fn grid_with_role(role: &str, label: &str, columns: &[(&str, &str)], rows: &Markup) -> Markup {
+fn grid_with_role(role: &str, label: &str, columns: &[(&str, &str)], rows: &Html) -> Html {
     html! {
         div.scroll tabindex="0" role=(role) aria-label=(label) {
             table.grid {
@@ -24,7 +24,7 @@ fn grid_with_role(role: &str, label: &str, columns: &[(&str, &str)], rows: &Mark
 }
 
 /// Large numbers at the top of a page: label, value, explanation.
-pub fn cards(cards: &[(&str, String, Markup)]) -> Markup {
+pub fn cards(cards: &[(&str, String, Html)]) -> Html {
     html! {
         div.cards { @for (label, value, more) in cards {
             div.card { div.muted { (label) } div.value { (value) } div.muted { (more) } }
@@ -33,11 +33,11 @@ pub fn cards(cards: &[(&str, String, Markup)]) -> Markup {
 }
 
 /// Says what a page could not look at, if anything.
-pub fn gap(gap: Option<&str>) -> Markup {
+pub fn gap(gap: Option<&str>) -> Html {
     html! { @if let Some(gap) = gap { p.notice.gap { (gap) } } }
 }
 
 /// A text, as a link if it has an address.
-pub fn link(url: Option<String>, text: &str) -> Markup {
+pub fn link(url: Option<String>, text: &str) -> Html {
     html! { @if let Some(url) = url { a href=(url) { (text) } } @else { (text) } }
 }

@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use kelson_common::sort;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::format::{named, title};
 use crate::query::Query;
@@ -52,7 +52,7 @@ pub async fn page(request: &Request) -> Result<Reply, Failure> {
     Ok(Reply::Page(Page { title: "Search".into(), body, live: Vec::new() }))
 }
 
-fn list(hits: &[Hit], text: &str, unread: &[String]) -> Markup {
+fn list(hits: &[Hit], text: &str, unread: &[String]) -> Html {
     let unread: Vec<&str> = unread.iter().map(String::as_str).collect();
     html! {
         @if hits.is_empty() && !text.is_empty() { p.empty { "No match. Events, leases, endpoints and revisions are not searched." } }

@@ -1,12 +1,12 @@
 //! Sign-in with a kubeconfig or a token.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::layout;
 use crate::state::PortalState;
 
 /// The form. After it the user gets to `next`.
-pub fn page(shared: &PortalState, next: &str, message: &str, theme: &str) -> Markup {
+pub fn page(shared: &PortalState, next: &str, message: &str, theme: &str) -> Html {
     let is_region = shared.config.region.is_some();
     let body = html! {
         h1 { "Sign in to " (shared.config.cluster) }
@@ -21,7 +21,7 @@ pub fn page(shared: &PortalState, next: &str, message: &str, theme: &str) -> Mar
     layout::bare(shared, "Sign in", body, theme)
 }
 
-fn cluster_fields() -> Markup {
+fn cluster_fields() -> Html {
     html! {
         p { "Sign in with your credentials for this cluster. Your usual permissions apply." }
         label for="credentials" { "Kubeconfig or token" }
@@ -31,7 +31,7 @@ fn cluster_fields() -> Markup {
     }
 }
 
-fn region_fields() -> Markup {
+fn region_fields() -> Html {
     html! {
         p { "Sign in as with " code { "az login" } ". User and secret are in "
             code { "connection.json" } " of the region's data directory." }

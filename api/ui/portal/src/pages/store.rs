@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use kelson_wire::store::{Change, ListOptions, Object, Store, StoreError};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::object::rollout::comparison;
@@ -101,7 +101,7 @@ impl Entry {
 }
 
 /// Each part of a key's path as a link to what is below it.
-fn crumbs(path: &str) -> Markup {
+fn crumbs(path: &str) -> Html {
     let ends = path.match_indices('/').map(|(at, _)| at + 1);
     html! {
         span { @let starts = std::iter::once(0).chain(ends.clone());
@@ -112,7 +112,7 @@ fn crumbs(path: &str) -> Markup {
     }
 }
 
-fn facts(facts: &StoreFacts) -> Markup {
+fn facts(facts: &StoreFacts) -> Html {
     let size = |bytes: u64| format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20));
     let (count, behind) =
         facts.watches.iter().fold((0, 0), |(count, behind), watch| (count + watch.count, behind + watch.behind));

@@ -8,7 +8,7 @@ use kelson_objects::Object;
 use kelson_objects::azure::{PowerState, Simulation};
 use kelson_wire::kube::timestamp;
 use kelson_wire::url::format_url;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Value, json};
 
 use super::account::managed_path;
@@ -41,9 +41,9 @@ const NEWEST_IMAGE: &str = "the newest node image";
 #[derive(Default)]
 struct Plan {
     title: String,
-    text: Markup,
+    text: Html,
     /// Fields that change the plan while they are typed into.
-    fields: Option<Markup>,
+    fields: Option<Html>,
     /// Cents a month, before and after.
     cost: Option<(i64, i64)>,
     button: String,
@@ -110,7 +110,7 @@ fn review(request: &RegionRequest, cluster: &Cluster, action: &str, plan: &Plan)
 }
 
 /// Before and after, and the difference.
-pub fn cost(now: i64, then: i64) -> Markup {
+pub fn cost(now: i64, then: i64) -> Html {
     let sign = if then > now { "+" } else { "" };
     html! {
         div.cost role="status" {
@@ -186,7 +186,7 @@ fn autoscale(request: &RegionRequest, cluster: &Cluster) -> Result<Plan, Failure
 }
 
 /// Fields for VM size and number of nodes, and the cost of such a pool in cents a month.
-pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Markup, String, u32, Option<i64>) {
+pub fn size_fields(request: &RegionRequest, location: &str, usual: &str) -> (Html, String, u32, Option<i64>) {
     let query = &request.query;
     let size = if query.get("size").is_empty() { usual.to_string() } else { query.get("size").trim().to_string() };
     let count = query.get("count").parse::<u32>().unwrap_or(3).min(MAX_NODES);
@@ -259,7 +259,7 @@ fn switch_pool(request: &RegionRequest, cluster: &Cluster, action: &str) -> Resu
     Ok(Plan { button: title.clone(), title, text: html! { p { (text) } }, cost, ..Plan::default() })
 }
 
-fn choice(name: &str, label: &str, choices: &[&str], chosen: &str) -> Markup {
+fn choice(name: &str, label: &str, choices: &[&str], chosen: &str) -> Html {
     html! { p.field { label for=(name) { (label) } select id=(name) name=(name) { @for one in choices { option selected[*one == chosen] { (one) } } } } }
 }
 

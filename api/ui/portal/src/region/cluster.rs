@@ -1,7 +1,7 @@
 //! A managed cluster: its state, pools and costs, and what can be changed.
 
 use kelson_objects::azure::Invoice;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::change;
 use super::clusters::{by_cluster, operations};
@@ -58,7 +58,7 @@ pub async fn page(request: &RegionRequest, group: &str, name: &str) -> Result<Re
     Ok(Reply::Page(Page { title: cluster.name().to_string(), body, live: vec![REGION.into()] }))
 }
 
-fn pools(request: &RegionRequest, cluster: &Cluster, invoice: &Invoice) -> Markup {
+fn pools(request: &RegionRequest, cluster: &Cluster, invoice: &Invoice) -> Html {
     let url = cluster.managed_url();
     let link = |pool: &Pool, action: &str| Query::default().with("do", action).with("pool", pool.name()).to_url(&url);
     let is_free = cluster.state().0 != StatusLevel::Progress && !cluster.is_stopped();

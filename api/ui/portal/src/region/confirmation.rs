@@ -3,19 +3,19 @@
 //! The page follows its fields with a delay. The form therefore sends the fields and the values that the page was made
 //! for, and a difference leads to a new page instead of a change.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::query::Query;
 use crate::reply::Reply;
 
 /// The hidden field with the values that a page was made for.
-pub fn shown(values: &[(&str, String)]) -> Markup {
+pub fn shown(values: &[(&str, String)]) -> Html {
     let values: Query = values.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
     html! { input type="hidden" name="shown" value=(values.to_url("").trim_start_matches('?')); }
 }
 
 /// The first button of the form, so that Enter in a field changes nothing. It is visible only without scripts.
-pub fn update_button() -> Markup {
+pub fn update_button() -> Html {
     html! { button.update type="submit" { "Estimate cost" } }
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use kelson_common::sort;
 use kelson_objects::azure::{Invoice, InvoiceLine};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::request::RegionRequest;
 use super::view::{cards, grid, invoice, month};
@@ -126,7 +126,7 @@ fn sums(so_far: &Invoice, forecast: &Invoice, by: &str, tag: &str) -> Vec<(Strin
     sums
 }
 
-fn table(sums: &[(String, Sum)], by: &str, tag: &str, invoice: &Invoice) -> Markup {
+fn table(sums: &[(String, Sum)], by: &str, tag: &str, invoice: &Invoice) -> Html {
     let total: i64 = sums.iter().map(|(_, sum)| sum.forecast).sum();
     let share = |sum: &Sum| u8::try_from((sum.forecast.max(0) * 100 / total.max(1)).min(100)).unwrap_or(100);
     let column = match by {

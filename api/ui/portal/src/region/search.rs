@@ -1,6 +1,6 @@
 //! Search over clusters, pools and pages of the region.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::request::RegionRequest;
 use crate::reply::{Failure, Page, Reply};
@@ -40,7 +40,7 @@ pub async fn page(request: &RegionRequest) -> Result<Reply, Failure> {
     Ok(Reply::Page(Page { title: "Search".into(), body, live: Vec::new() }))
 }
 
-fn list(hits: &[(String, &str, String)], text: &str) -> Markup {
+fn list(hits: &[(String, &str, String)], text: &str) -> Html {
     html! {
         @if hits.is_empty() && !text.is_empty() { p.empty { "No cluster, pool or page matches. Search for objects from the pages of their cluster." } }
         ul { @for (name, kind, url) in hits { li { a href=(url) { span { (name) } span.muted { (kind) } } } } }

@@ -1,6 +1,6 @@
 //! The optional fields of the forms for a new cluster and a new pool, and the properties that they stand for.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value};
 
 use crate::query::Query;
@@ -55,7 +55,7 @@ pub const POOL: &[Setting] = &[
     Setting("pool-json", "Other properties of the pool", Json(r#"{"scaleDownMode": "Deallocate"}"#)),
 ];
 
-pub fn fields(settings: &[Setting], query: &Query) -> Markup {
+pub fn fields(settings: &[Setting], query: &Query) -> Html {
     html! { @for Setting(name, label, input) in settings {
         @let value = query.get(name);
         p.field {

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use kelson_common::sort;
 use kelson_wire::url::format_url;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::account::managed_path;
 use super::documents::{Cluster, Machine, Pool, UpgradeProfile};
@@ -107,7 +107,7 @@ fn is_mixed(cluster: &Cluster) -> bool {
     cluster.pools().iter().any(|pool| pool.provisioning_state() == "Canceled")
 }
 
-fn pool_versions(cluster: &Cluster) -> Markup {
+fn pool_versions(cluster: &Cluster) -> Html {
     let is_behind =
         |pool: &Pool| pool.current_orchestrator_version() != cluster.properties().current_kubernetes_version();
     html! { @for (at, pool) in cluster.pools().iter().enumerate() {
@@ -116,7 +116,7 @@ fn pool_versions(cluster: &Cluster) -> Markup {
     } }
 }
 
-fn card(cluster: &Cluster, pools: &[Progress], blocked: &Result<Vec<Blocker>, Failure>) -> Markup {
+fn card(cluster: &Cluster, pools: &[Progress], blocked: &Result<Vec<Blocker>, Failure>) -> Html {
     let base = cluster_url(cluster.group(), cluster.name());
     let abort = Query::default().with("do", "abort").to_url(&cluster.managed_url());
     html! {

@@ -3,7 +3,7 @@
 use kelson_objects::Object;
 use kelson_objects::azure::Invoice;
 use kelson_wire::url::format_url;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::documents::{Cluster, Pool, PoolState, is_stopped, node_kind, pool_state};
 use super::request::RegionRequest;
@@ -16,7 +16,7 @@ use crate::reply::Failure;
 use crate::status::StatusLevel;
 use crate::time;
 
-pub fn state((level, text): (StatusLevel, &str)) -> Markup {
+pub fn state((level, text): (StatusLevel, &str)) -> Html {
     level.mark(text)
 }
 
@@ -67,7 +67,7 @@ pub const POOL_COLUMNS: &[(&str, &str)] = &[
 ];
 
 /// Cells of a pool in a table, from its state to its price. `invoice`: this month's, if the user can read it.
-pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool, invoice: Option<&Invoice>) -> Markup {
+pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool, invoice: Option<&Invoice>) -> Html {
     let more = PoolState::of(pool.json());
     let reserved = match invoice.map(|invoice| reserved_seconds(invoice, cluster, pool)) {
         None => html! { span.muted { "unknown" } },
@@ -89,7 +89,7 @@ pub fn pool_cells(request: &RegionRequest, cluster: &Cluster, pool: &Pool, invoi
 }
 
 /// `3`, or `3 of 2–10` where the autoscaler decides.
-pub fn bounds(pool: &Pool) -> Markup {
+pub fn bounds(pool: &Pool) -> Html {
     let bound = |value: Option<u64>| value.map_or_else(|| "?".to_string(), |value| value.to_string());
     html! {
         @if pool.enable_auto_scaling() { (bound(pool.min_count())) "–" (bound(pool.max_count())) } @else { span.muted { "fixed" } }
@@ -108,7 +108,7 @@ fn offered(cluster: &Cluster) -> Vec<(&'static str, &'static str)> {
 }
 
 /// Name and actions of a cluster.
-pub fn head(cluster: &Cluster) -> Markup {
+pub fn head(cluster: &Cluster) -> Html {
     let url = cluster.managed_url();
     html! {
         p.crumbs { a href="/" { "Clusters" } }

@@ -59,7 +59,7 @@ impl<'a> Preview<'a> {
     /// Notes a resource of the group that the template lacks, unless a skipped part may have it.
     pub fn leave_out(&mut self, resource: &Resource, is_deleted: bool) {
         let kind = if is_deleted && self.skipped.is_empty() { "Delete" } else { "Ignore" };
-        let after = Some(resource).filter(|_| kind == "Ignore");
+        let after = (kind == "Ignore").then_some(resource);
         self.changes.push(json!({"resourceId": resource.id(), "changeType": kind, "before": resource, "after": after}));
     }
 

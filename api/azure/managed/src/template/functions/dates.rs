@@ -27,7 +27,7 @@ pub fn call(call: &Call<'_>) -> Outcome<Option<Value>> {
 fn parse(text: &str) -> Option<DateTime<FixedOffset>> {
     DateTime::parse_from_rfc3339(text).ok().or_else(|| {
         let digits: String = text.chars().filter(char::is_ascii_digit).collect();
-        let digits = Some(format!("{digits:0<14}")).filter(|_| [8, 12, 14].contains(&digits.len()))?;
+        let digits = [8, 12, 14].contains(&digits.len()).then(|| format!("{digits:0<14}"))?;
         let part = |at: usize| &digits[at..at + 2];
         let text = format!("{}-{}-{}T{}:{}:{}Z", &digits[..4], part(4), part(6), part(8), part(10), part(12));
         DateTime::parse_from_rfc3339(&text).ok()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::{FutureExt, join_all};
 use kelson_common::sort;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::format::{counted, named, number, title};
 use crate::request::Request;
@@ -110,7 +110,7 @@ fn of_tables<'a>(request: &'a Request, tables: &[(&'a Resource, Arc<Table>)]) ->
 }
 
 /// The section of the start page.
-pub fn html(request: &Request, survey: &Survey) -> Markup {
+pub fn html(request: &Request, survey: &Survey) -> Html {
     let total = survey.entries.len();
     let is_complete = survey.refused.is_empty() && survey.gaps.is_empty();
     let refused: Vec<&str> = survey.refused.iter().map(String::as_str).collect();
@@ -128,7 +128,7 @@ pub fn html(request: &Request, survey: &Survey) -> Markup {
     }
 }
 
-fn table(request: &Request, entries: &[Entry]) -> Markup {
+fn table(request: &Request, entries: &[Entry]) -> Html {
     html! {
         div.scroll tabindex="0" role="region" aria-label="Things that need attention" {
             table.grid.attention {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use futures_util::stream::{self, StreamExt};
 use kelson_objects::apiextensions::CustomResourceDefinition;
 use kelson_wire::kube::ApiError;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::describe::used_by;
 use crate::any_object::AnyObject;
@@ -121,7 +121,7 @@ async fn rows(request: &Request, resource: &Resource, namespace: &str) -> Result
 
 impl Dependents {
     /// The objects after the sentence `intro`; or `none`, if everything was searched and there are none.
-    pub fn html(&self, intro: &str, none: &str) -> Markup {
+    pub fn html(&self, intro: &str, none: &str) -> Html {
         let refused: Vec<&str> = self.refused.iter().map(String::as_str).collect();
         html! {
             @if !self.kinds.is_empty() {
@@ -142,7 +142,7 @@ impl Dependents {
 }
 
 /// What the deletion of some objects does to others.
-pub async fn preview(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Result<Markup, Failure> {
+pub async fn preview(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Result<Html, Failure> {
     let dependents = find(request, resource, objects, false).await?;
     let users = used_by::html(request, resource, objects).await;
     Ok(html! {

@@ -2,7 +2,7 @@
 
 use http::Method;
 use kelson_objects::Object;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::frame;
 use super::rollout;
@@ -35,7 +35,7 @@ pub fn page(subject: &Subject) -> Result<Reply, Failure> {
 }
 
 /// The editor. `base` is the object as it was when the user began.
-fn form(subject: &Subject, base: &str, text: &str, problems: &[Problem]) -> Markup {
+fn form(subject: &Subject, base: &str, text: &str, problems: &[Problem]) -> Html {
     html! {
         form.editor action=(subject.url()) method="post" {
             input type="hidden" name="do" value="edit";

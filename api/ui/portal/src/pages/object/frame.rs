@@ -1,6 +1,6 @@
 //! The header that all tabs of an object share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::actions;
 use crate::query::Query;
@@ -8,7 +8,7 @@ use crate::reply::{Page, Reply};
 use crate::subject::Subject;
 
 /// Puts a tab's content under the name, the tabs and the actions of the object.
-pub fn frame(subject: &Subject, tab: &str, body: Markup, live: Vec<String>) -> Reply {
+pub fn frame(subject: &Subject, tab: &str, body: Html, live: Vec<String>) -> Reply {
     let url = subject.url();
     let has_pods = subject.is("", "pods") || subject.is_workload();
     let has_usage = has_pods || subject.is("", "nodes") || subject.is("", "namespaces");

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::FutureExt;
 use kelson_common::sort;
 use kelson_wire::kube::ApiError;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::describe::Description;
 use super::frame::frame;
@@ -65,7 +65,7 @@ pub async fn page(subject: &Subject<'_>) -> Result<Reply, Failure> {
 }
 
 /// Why a pod or workload is not ready: its own reason, and that of its worst pod.
-async fn trouble(subject: &Subject<'_>, pods: Option<&Pods>) -> Markup {
+async fn trouble(subject: &Subject<'_>, pods: Option<&Pods>) -> Html {
     let request = subject.request;
     let own = match () {
         () if subject.is("", "pods") => cause::of_pod(&subject.object),
@@ -91,7 +91,7 @@ async fn trouble(subject: &Subject<'_>, pods: Option<&Pods>) -> Markup {
 }
 
 /// The columns of `kubectl get -o wide`.
-async fn facts(subject: &Subject<'_>) -> Result<Markup, ApiError> {
+async fn facts(subject: &Subject<'_>) -> Result<Html, ApiError> {
     let table: TableResponse = subject.request.account.api.get_as(&subject.path(), TABLE).await?;
     let columns = table.columns();
     let now = subject.request.now;
@@ -119,7 +119,7 @@ async fn facts(subject: &Subject<'_>) -> Result<Markup, ApiError> {
     })
 }
 
-fn fact(subject: &Subject, column: &str, text: &str) -> Markup {
+fn fact(subject: &Subject, column: &str, text: &str) -> Html {
     let nodes = subject.request.resources.find("", "nodes").filter(|_| column == "Node");
     html! {
         @if let Some(nodes) = nodes { a href=(nodes.object_url("", text)) { (text) } }
@@ -129,7 +129,7 @@ fn fact(subject: &Subject, column: &str, text: &str) -> Markup {
 }
 
 /// Events of the object and of what belongs to it (`pod/web-1`), newest first.
-async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
+async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Html {
     let request = subject.request;
     let Some(resource) = request.resources.find("", "events") else { return html! {} };
     let Some(table) = request.table_in("", "events", subject.namespace).await else { return html! {} };
@@ -155,7 +155,7 @@ async fn events(subject: &Subject<'_>, names: &HashSet<String>) -> Markup {
     }
 }
 
-fn conditions(object: &AnyObject, now: i64) -> Markup {
+fn conditions(object: &AnyObject, now: i64) -> Html {
     let conditions = object.status().conditions();
     let age = |times: &[&str]| {
         let at = times.iter().find_map(|text| time::parse(text));

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::format::number;
 use crate::pages::grid::Grid;
@@ -65,7 +65,7 @@ pub async fn find(subject: &Subject<'_>) -> Option<Pods> {
 
 impl Pods {
     /// The section `Pods`.
-    pub fn html(&self, subject: &Subject) -> Markup {
+    pub fn html(&self, subject: &Subject) -> Html {
         let Some(resource) = subject.request.resources.find("", "pods") else { return html! {} };
         let grid = Grid { has_namespace: subject.is("", "nodes"), ..Grid::plain(resource, &self.columns) };
         let total = self.rows.len();

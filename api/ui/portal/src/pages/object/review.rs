@@ -1,7 +1,7 @@
 //! Review before an action: what will happen, and to what else.
 
 use kelson_objects::Object;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::frame;
 use super::{dependents, rollout};
@@ -45,7 +45,7 @@ pub async fn page(subject: &Subject<'_>, action: &str) -> Result<Reply, Failure>
     Ok(confirm(subject, action, title, &format!("{title} {name}"), text, fields))
 }
 
-fn confirm(subject: &Subject, action: &str, title: &str, button: &str, text: Markup, fields: Markup) -> Reply {
+fn confirm(subject: &Subject, action: &str, title: &str, button: &str, text: Html, fields: Html) -> Reply {
     let class = if matches!(action, "delete" | "drain") { "danger" } else { "primary" };
     let body = html! {
         section.review aria-labelledby="review" {
@@ -84,7 +84,7 @@ async fn rollback(subject: &Subject<'_>) -> Result<Reply, Failure> {
     Ok(confirm(subject, "rollback", "Roll back", &format!("Roll back to revision {}", revision.number), text, fields))
 }
 
-async fn drain(subject: &Subject<'_>) -> Result<Markup, Failure> {
+async fn drain(subject: &Subject<'_>) -> Result<Html, Failure> {
     let pods = actions::pods_of_node(subject).await?;
     let with = |wanted: Eviction| pods.iter().filter(|(_, eviction)| *eviction == wanted).count();
     let alone: Vec<&str> = pods.iter().filter(|(_, e)| *e == Eviction::Lost).map(|(row, _)| &*row.name).collect();

@@ -1,6 +1,6 @@
 //! The table of a Deployment's revisions, and the comparison of two objects.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::diff::{self, DiffLine};
@@ -11,7 +11,7 @@ use crate::subject::Subject;
 use crate::{manifest, time};
 
 /// The section `Rollout`.
-pub fn html(subject: &Subject, revisions: &[Revision]) -> Markup {
+pub fn html(subject: &Subject, revisions: &[Revision]) -> Html {
     let now = subject.request.now;
     let columns = [("Revision", ""), ("ReplicaSet", ""), ("Images", ""), ("Pods", "n"), ("Age", "n"), ("Next", "")];
     let rows = html! { @for (at, revision) in revisions.iter().enumerate() {
@@ -28,7 +28,7 @@ pub fn html(subject: &Subject, revisions: &[Revision]) -> Markup {
 }
 
 /// Two YAML texts, line by line.
-pub fn comparison(before: &Value, after: &Value) -> Markup {
+pub fn comparison(before: &Value, after: &Value) -> Html {
     let before = manifest::print(before);
     let after = manifest::print(after);
     html! {

@@ -6,7 +6,7 @@ use kelson_common::sort;
 use kelson_objects::core::Node;
 use kelson_wire::kube::quantity;
 use kelson_wire::url::format_url;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::describe::allocation::{Side, pod_amount};
 use super::frame::frame;
@@ -69,7 +69,7 @@ pub async fn page(subject: &Subject<'_>) -> Reply {
 }
 
 /// The chart of `cpu` or `memory`, with what is requested, allowed or there.
-fn panel(subject: &Subject, history: &History, resource: &str) -> Markup {
+fn panel(subject: &Subject, history: &History, resource: &str) -> Html {
     let is_cpu = resource == "cpu";
     let unit = if is_cpu { format::cpu } else { format::memory };
     let value = |sample: &Sample| (if is_cpu { sample.millicores } else { sample.bytes }) as f64;
@@ -99,7 +99,7 @@ fn panel(subject: &Subject, history: &History, resource: &str) -> Markup {
     }
 }
 
-fn table(subject: &Subject, history: &History) -> Markup {
+fn table(subject: &Subject, history: &History) -> Html {
     let mut containers: Vec<_> = history.consumers.iter().filter(|one| !one.container.is_empty()).collect();
     sort::by_key(&mut containers, |one| -one.millicores);
     let namespace = if subject.namespace.is_empty() { subject.name } else { subject.namespace };

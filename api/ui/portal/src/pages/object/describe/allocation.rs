@@ -6,7 +6,7 @@ use kelson_wire::kube::meta::StringMap;
 use kelson_wire::kube::pod_requests::{ContainerRequests, PodRequests};
 use kelson_wire::kube::quantity;
 use kelson_wire::url::{field_equals, format_url};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -56,7 +56,7 @@ fn amount(resource: &str, value: i64) -> String {
 }
 
 /// The section `Allocated resources` of a node.
-pub async fn html(subject: &Subject<'_>) -> Markup {
+pub async fn html(subject: &Subject<'_>) -> Html {
     let selector = field_equals("spec.nodeName", subject.name) + ",status.phase!=Succeeded,status.phase!=Failed";
     let pods = subject.request.list::<Pod>("", "pods", "", &format_url!("fieldSelector={}", selector)).await;
     if pods.gap.is_some() {

@@ -4,7 +4,7 @@ use kelson_objects::core::{
     Container, ContainerStatus, EnvVarSource, ObjectFieldSelector, Pod, PodSpec, Probe, SecretKeySelector,
 };
 use kelson_objects::{List, Map, Object, json_object};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use super::fields::Fields;
@@ -34,7 +34,7 @@ struct Unvalidated {
 }
 
 /// `pod` is empty for a template.
-pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Markup {
+pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Html {
     let lists = [
         ("init", spec.init_containers(), pod.status().init_container_statuses()),
         ("", spec.containers(), pod.status().container_statuses()),
@@ -51,7 +51,7 @@ pub fn html(fields: &Fields, pod: &Pod, spec: &PodSpec) -> Markup {
     html! { @if !panels.is_empty() { h2 { "Containers" } @for panel in panels { (panel) } } }
 }
 
-fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &ContainerStatus) -> Markup {
+fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &ContainerStatus) -> Html {
     let name = plain(Unvalidated::of(spec.json()).name());
     let image = plain(Unvalidated::of(spec.json()).image());
     let lines = [
@@ -96,7 +96,7 @@ fn panel(fields: &Fields, pod: &Pod, role: &str, spec: &Container, status: &Cont
     }
 }
 
-fn state(container: &ContainerStatus) -> Markup {
+fn state(container: &ContainerStatus) -> Html {
     let state = container.state();
     match () {
         () if state.running().is_present() && !container.ready() => StatusLevel::Risk.mark("Not ready"),
@@ -142,7 +142,7 @@ fn probe(probe: &Probe) -> String {
 }
 
 /// Where the value of a variable comes from.
-fn source(fields: &Fields, pod: &Pod, from: &EnvVarSource) -> Markup {
+fn source(fields: &Fields, pod: &Pod, from: &EnvVarSource) -> Html {
     let Some((kind, of)) = Map::<Value>::of(from.json()).iter().next() else { return html! {} };
     // The selector of a ConfigMap's key has the same fields.
     let selector = SecretKeySelector::of(of);

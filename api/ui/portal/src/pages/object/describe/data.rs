@@ -1,7 +1,7 @@
 //! The keys of a ConfigMap or Secret. The value of a Secret's key is sent only on request.
 
 use kelson_objects::core::ConfigMap;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::fields::long_text;
 use crate::format::count;
@@ -10,7 +10,7 @@ use crate::query::Query;
 use crate::subject::Subject;
 
 /// `None` for other kinds.
-pub fn html(subject: &Subject) -> Option<Markup> {
+pub fn html(subject: &Subject) -> Option<Html> {
     let is_secret = subject.is("", "secrets");
     if !is_secret && !subject.is("", "configmaps") {
         return None;
@@ -35,7 +35,7 @@ pub fn html(subject: &Subject) -> Option<Markup> {
     })
 }
 
-fn secret(subject: &Subject, key: &str, value: &str) -> Markup {
+fn secret(subject: &Subject, key: &str, value: &str) -> Html {
     let bytes = secret_bytes(value);
     let url = Query::default().with("reveal", key).to_url(&subject.url());
     html! {

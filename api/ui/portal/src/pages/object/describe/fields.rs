@@ -2,7 +2,7 @@
 
 use kelson_common::sort;
 use kelson_objects::{Map, Object, json_object};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::format::{count, number, plain};
@@ -116,7 +116,7 @@ pub struct Fields<'a> {
 
 impl Fields<'_> {
     /// All fields of a map.
-    pub fn all(&self, value: &Value) -> Markup {
+    pub fn all(&self, value: &Value) -> Html {
         html! { @if value.is_object() { (self.map("", value, 0)) } @else if !value.is_null() { p { (self.value("", value, 0)) } } }
     }
 
@@ -128,7 +128,7 @@ impl Fields<'_> {
         }
     }
 
-    fn map(&self, field: &str, map: &Value, depth: usize) -> Markup {
+    fn map(&self, field: &str, map: &Value, depth: usize) -> Html {
         let is_empty = |name: &str, value: &Value| {
             value.is_null() || ALWAYS_THERE.contains(&name) && value.as_object().is_some_and(|map| map.is_empty())
         };
@@ -142,7 +142,7 @@ impl Fields<'_> {
     }
 
     /// The field `name` of `map`, which is the value of `field`.
-    fn member(&self, field: &str, map: &Value, name: &str, value: &Value, depth: usize) -> Markup {
+    fn member(&self, field: &str, map: &Value, name: &str, value: &Value, depth: usize) -> Html {
         match value.as_str().filter(|_| name == "name") {
             Some(target) => link(self.reference(field, map, target), target),
             None => self.value(name, value, depth + 1),
@@ -164,7 +164,7 @@ impl Fields<'_> {
             .then(|| resource.object_url(namespace, name))
     }
 
-    fn value(&self, field: &str, value: &Value, depth: usize) -> Markup {
+    fn value(&self, field: &str, value: &Value, depth: usize) -> Html {
         match value {
             Value::String(text) => self.text(field, text),
             Value::Array(items) if items.is_empty() => html! { span.muted { "none" } },
@@ -184,7 +184,7 @@ impl Fields<'_> {
         }
     }
 
-    fn text(&self, field: &str, text: &str) -> Markup {
+    fn text(&self, field: &str, text: &str) -> Html {
         let now = self.request.now;
         match time::parse(text) {
             Some(at) if at <= now => {
@@ -196,7 +196,7 @@ impl Fields<'_> {
         }
     }
 
-    fn list(&self, field: &str, all: &[Value], depth: usize) -> Markup {
+    fn list(&self, field: &str, all: &[Value], depth: usize) -> Html {
         let items = &all[..all.len().min(MAX_ITEMS)];
         let is_cell =
             |value: &Value| is_scalar(value) || value.as_array().is_some_and(|items| items.iter().all(is_scalar));
@@ -222,7 +222,7 @@ impl Fields<'_> {
 }
 
 /// A text in a box; a long one opens on request.
-pub fn long_text(text: &str) -> Markup {
+pub fn long_text(text: &str) -> Html {
     let lines = text.lines().count();
     let shown = html! { pre tabindex="0" { "\n" (text) } };
     let size = if lines > 1 { count(lines, "line") } else { count(text.len(), "byte") };

@@ -12,7 +12,7 @@ pub mod used_by;
 
 use kelson_objects::Object;
 use kelson_objects::core::{Pod, PodTemplateSpec};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::any_object::AnyObject;
@@ -23,9 +23,9 @@ use fields::Fields;
 /// The sections of an object's page.
 pub struct Description {
     /// Containers, data and related objects.
-    pub contents: Markup,
+    pub contents: Html,
     /// All other fields.
-    pub fields: Markup,
+    pub fields: Html,
 }
 
 impl Description {

@@ -13,7 +13,7 @@ use kelson_objects::networking::{Ingress, IngressBackend};
 use kelson_objects::resource::ResourceSlice;
 use kelson_objects::{List, Object};
 use kelson_wire::url::{field_equals, format_url, label_equals};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::json;
 
 use super::fields::Fields;
@@ -33,7 +33,7 @@ const MAX_OF_BACKEND: usize = 3;
 const MAX_BACKENDS: usize = 20;
 
 /// The sections for the kind of `subject`.
-pub async fn html(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
+pub async fn html(subject: &Subject<'_>, fields: &Fields<'_>) -> Html {
     match (subject.resource.group.as_str(), subject.resource.plural.as_str()) {
         ("", "nodes") => node(subject, fields).boxed().await,
         ("", "namespaces") => namespace(subject, fields).boxed().await,
@@ -55,7 +55,7 @@ pub async fn html(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
 }
 
 /// A heading with what was found, or why that is not known.
-fn section<T>(title: &str, found: &Found<T>, content: Markup) -> Markup {
+fn section<T>(title: &str, found: &Found<T>, content: Html) -> Html {
     html! {
         h2 { (title) }
         (gap(found.gap.as_deref()))
@@ -63,7 +63,7 @@ fn section<T>(title: &str, found: &Found<T>, content: Markup) -> Markup {
     }
 }
 
-async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
+async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Html {
     let request = subject.request;
     let name = subject.name;
     let allocation = allocation::html(subject).await;
@@ -92,7 +92,7 @@ async fn node(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     }
 }
 
-async fn namespace(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
+async fn namespace(subject: &Subject<'_>, fields: &Fields<'_>) -> Html {
     let found = subject.request.list::<ResourceQuota>("", "resourcequotas", subject.name, "").await;
     let ranges = subject.request.list::<LimitRange>("", "limitranges", subject.name, "").await;
     let limits = html! { @for range in &ranges.objects {
@@ -102,7 +102,7 @@ async fn namespace(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     html! { (section("Resource quotas", &found, quotas(subject, &found.objects))) (section("Limit ranges", &ranges, limits)) }
 }
 
-fn quotas(subject: &Subject, quotas: &[ResourceQuota]) -> Markup {
+fn quotas(subject: &Subject, quotas: &[ResourceQuota]) -> Html {
     let rows = html! { @for quota in quotas { @for (resource, hard) in quota.spec().hard().iter() {
         @let namespace = quota.metadata().namespace();
         @let name = quota.metadata().name();
@@ -147,7 +147,7 @@ async fn endpoints(subject: &Subject<'_>, service: &str) -> Found<ServiceEndpoin
     Found { objects, gap: slices.gap }
 }
 
-async fn service(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
+async fn service(subject: &Subject<'_>, fields: &Fields<'_>) -> Html {
     let found = endpoints(subject, subject.name).await;
     let rows = html! { @for one in found.objects.iter().take(MAX_ENDPOINTS) {
         @let target = one.endpoint.target_ref();
@@ -165,7 +165,7 @@ async fn service(subject: &Subject<'_>, fields: &Fields<'_>) -> Markup {
     section("Endpoints", &found, content)
 }
 
-async fn ingress(subject: &Subject<'_>) -> Markup {
+async fn ingress(subject: &Subject<'_>) -> Html {
     let spec = subject.object.cast::<Ingress>().spec();
     let mut routes: Vec<(&str, &str, &IngressBackend)> = Vec::new();
     for rule in spec.rules() {
@@ -208,7 +208,7 @@ async fn ingress(subject: &Subject<'_>) -> Markup {
     html! { h2 { "Routes" } (grid("Routes", &[("Host", ""), ("Path", ""), ("Backend", ""), ("Endpoints", "")], &rows)) }
 }
 
-async fn jobs(subject: &Subject<'_>) -> Markup {
+async fn jobs(subject: &Subject<'_>) -> Html {
     let request = subject.request;
     let Some(resource) = request.resources.find("batch", "jobs") else { return html! {} };
     let Some(table) = request.table_in("batch", "jobs", subject.namespace).await else { return html! {} };
@@ -228,7 +228,7 @@ async fn jobs(subject: &Subject<'_>) -> Markup {
     }
 }
 
-fn signing_request(subject: &Subject, fields: &Fields) -> Markup {
+fn signing_request(subject: &Subject, fields: &Fields) -> Html {
     let pem = secret_bytes(subject.object.cast::<CertificateSigningRequest>().spec().request());
     let request = match CertificateRequest::from_pem(&pem) {
         Ok(request) => request,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kelson_objects::Object;
 use kelson_objects::core::{LocalObjectReference, Pod};
 use kelson_objects::meta::ObjectMeta;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 use crate::any_object::AnyObject;
@@ -43,7 +43,7 @@ fn mentions(value: &Value, fields: &[&str], name: &str) -> bool {
 }
 
 /// A sentence with the pods that use one of the objects. `None` for a resource that pods do not name.
-pub async fn html(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Option<Markup> {
+pub async fn html(request: &Request, resource: &Resource, objects: &[AnyObject]) -> Option<Html> {
     let fields = fields(resource)?;
     let namespaces: BTreeSet<&str> = objects.iter().map(|object| object.metadata().namespace()).collect();
     let mut users = Vec::new();

@@ -13,6 +13,8 @@ SIM := cd tests/sim && env -u RUSTFLAGS CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/sim
 # Huge pages in rustc's allocator save page faults. Go's programs are peers of tests, and need no debug information.
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 export GOFLAGS ?= $(shell go env GOFLAGS 2>/dev/null) -gcflags=all=-dwarf=false -ldflags=-w
+# The releases of Kubernetes and etcd have the first encoding/json. That of Go 1.27 words its errors differently.
+export GOEXPERIMENT ?= nojsonv2
 
 PACKAGE_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 PREFIX ?= $(HOME)/.local

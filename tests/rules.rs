@@ -22,6 +22,7 @@ const TOP: &[&str] = &[
     ".config",
     ".github",
     ".gitignore",
+    ".python-version",
     "ARCHITECTURE.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -359,7 +360,7 @@ fn no_stray_files() {
     for path in tracked() {
         let top = path.split('/').next().unwrap_or_default();
         let ending = path.rsplit_once('.').map_or("", |(_, ending)| ending);
-        let plain = ["LICENSE", "Makefile", ".gitignore"].contains(&path.as_str()) || top == ".ci";
+        let plain = ["LICENSE", "Makefile", ".gitignore", ".python-version"].contains(&path.as_str()) || top == ".ci";
         let packaging = path.starts_with("api/machines/install/debian/");
         let corpus = path.starts_with("fuzz/corpus/");
         // Data that released builds wrote, and results of Kubernetes' own code.

@@ -37,20 +37,24 @@ impl Encoder {
             block.extend_from_slice(&(text.len() as u32).to_be_bytes());
             block.extend_from_slice(text.as_bytes());
         }
-        let length = u16::try_from(block.len()).map_err(|_| malformed("too many headers"))?;
-        if !std::mem::replace(&mut self.has_begun, true) {
-            out.extend_from_slice(&[0x78, 0x01]);
-        }
-        for content in [block.as_slice(), &[]] {
-            // A stored block. The empty one makes the other side deliver what it has.
-            let length = if content.is_empty() { 0 } else { length };
-            out.push(0);
-            out.extend_from_slice(&length.to_le_bytes());
-            out.extend_from_slice(&(!length).to_le_bytes());
-            out.extend_from_slice(content);
-        }
+        let mut stored = if self.has_begun { Vec::new() } else { vec![0x78, 0x01] };
+        append_stored(&block, &mut stored)?;
+        // An empty block makes the other side deliver what it has.
+        append_stored(&[], &mut stored)?;
+        self.has_begun = true;
+        out.append(&mut stored);
         Ok(())
     }
+}
+
+/// Appends a block of the deflate format without compression.
+fn append_stored(content: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+    let length = u16::try_from(content.len()).map_err(|_| malformed("too many headers"))?;
+    out.push(0);
+    out.extend_from_slice(&length.to_le_bytes());
+    out.extend_from_slice(&(!length).to_le_bytes());
+    out.extend_from_slice(content);
+    Ok(())
 }
 
 /// Decodes header blocks.
@@ -79,10 +83,16 @@ impl Decoder {
             input = rest;
             if flags & HAS_DICTIONARY != 0 {
                 input = rest.get(4..).ok_or_else(|| malformed("truncated headers"))?;
-                self.window[..DICTIONARY.len()].copy_from_slice(&DICTIONARY);
-                self.position = DICTIONARY.len();
+                // The decompressor takes no dictionary, and refers only to what it has written itself.
+                let mut stored = Vec::new();
+                append_stored(&DICTIONARY, &mut stored)?;
+                self.inflate(&stored)?;
             }
         }
+        parse(&self.inflate(input)?).ok_or_else(|| malformed("malformed headers"))
+    }
+
+    fn inflate(&mut self, mut input: &[u8]) -> io::Result<Vec<u8>> {
         let mut block = Vec::new();
         loop {
             let from = self.position;
@@ -96,11 +106,10 @@ impl Decoder {
             }
             match status {
                 TINFLStatus::HasMoreOutput => {}
-                TINFLStatus::NeedsMoreInput | TINFLStatus::Done => break,
+                TINFLStatus::NeedsMoreInput | TINFLStatus::Done => return Ok(block),
                 _ => return Err(malformed("invalid compressed headers")),
             }
         }
-        parse(&block).ok_or_else(|| malformed("malformed headers"))
     }
 }
 

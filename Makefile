@@ -15,6 +15,8 @@ export MALLOC_CONF ?= thp:always,metadata_thp:always
 export GOFLAGS ?= $(shell go env GOFLAGS 2>/dev/null) -gcflags=all=-dwarf=false -ldflags=-w
 # The releases of Kubernetes and etcd have the first encoding/json. That of Go 1.27 words its errors differently.
 export GOEXPERIMENT ?= nojsonv2
+# Under `make -j2`, cargo would look for make's jobserver and warn that it is closed. It counts the cores itself.
+export CARGO_MAKEFLAGS :=
 
 PACKAGE_VERSION = $(shell sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)
 PREFIX ?= $(HOME)/.local
@@ -153,18 +155,25 @@ package-node: $(if $(SYSROOT),setup) toolchain ## the package with kubelet, kube
 	@bash .ci/package-node "$(PACKAGE_VERSION)" "$(PEERS)$(if $(PORTABLE),/portable)$(if $(SYSROOT),/$(ARCH))" \
 		"$(CARGO_TARGET_DIR)/package/node"
 
-.PHONY: release release-check periodic-check
+.PHONY: release release-packages release-folder release-check periodic-check
 ARCHES := $(NATIVE)
 # A release is optimised by profile, except for another architecture: the training would be too slow under emulation.
 PACKAGE_PROFILE = $(if $(filter command,$(origin PROFILE)),$(PROFILE),dist)
 RELEASE_PGO = $(if $(filter command,$(origin PGO)),$(PGO),$(if $(filter dist,$(PACKAGE_PROFILE)),1))
-release: ## one folder with packages, images, charts, install script and checksums; takes ARCHES="amd64 arm64", PGO= and CHECK=1
-	@command -v helm >/dev/null || bash .ci/peers "$(PEERS)" helm
+PACKAGES = $(CARGO_TARGET_DIR)/package
+RELEASES = $(CARGO_TARGET_DIR)/releases
+release: release-packages ## one folder with packages, images, charts, install script and checksums; takes ARCHES="amd64 arm64", PGO= and CHECK=1
+	@$(MAKE) --no-print-directory release-folder
+
+# The gate calls these two itself, to test the native packages before the others are compiled.
+release-packages:
 	@for arch in $(ARCHES); do $(MAKE) --no-print-directory package ARCH=$$arch CHECK= \
 		PGO=$$([ $$arch != $(NATIVE) ] || echo "$(RELEASE_PGO)") && \
 		$(MAKE) --no-print-directory package-node ARCH=$$arch CHECK= PGO= || exit; done
-	@PATH="$$PATH:$(PEERS)" bash .ci/release "$(PACKAGE_VERSION)" "$(CARGO_TARGET_DIR)/package" \
-		"$(CARGO_TARGET_DIR)/releases" $(ARCHES)
+
+release-folder:
+	@command -v helm >/dev/null || bash .ci/peers "$(PEERS)" helm
+	@PATH="$$PATH:$(PEERS)" bash .ci/release "$(PACKAGE_VERSION)" "$(PACKAGES)" "$(RELEASES)" $(ARCHES)
 
 release-check: ## the release gate: builds a release, and checks its files for about three hours; a second call resumes
 	@$(MAKE) --no-print-directory suite NAME=release

@@ -124,7 +124,7 @@ def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
         require_commit()
     release = Release(table, request, request.given["NAME"])
     if is_dry_run:
-        print(*release.build_commands(), sep="\n")
+        print(*release.native_commands(), *release.remaining_commands(), sep="\n")
         for job in release.selected_jobs:
             print(f"# {job.suite.name}", *job.preparation(), job.command, sep="\n")
         return True
@@ -145,7 +145,7 @@ def check_release(table: Table, request: Request, is_dry_run: bool) -> bool:
         return True
     if obstacle := release.obstacle(filter(None, results.values())):
         sys.exit(f"no files are approved: {obstacle}")
-    approval.symlink_to(release.folder / "files")
+    approval.symlink_to(release.files)
     print(f"the gate has passed; publish the files in {approval}")
     return True
 

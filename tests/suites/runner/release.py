@@ -118,61 +118,92 @@ class Release:
         self.folder = request.folder / f"release-{self.product[:12]}-{label}"
         self.record = read_record()
         self.program = Path(request.given.get("PROGRAM", self.folder / "kelson"))
+        # What a release publishes.
+        self.files = self.folder / "files"
         self.jobs = [ReleaseJob(entry, self) for entry in self.entries.values()]
         self.selected_jobs = [job for job in self.jobs if job.suite.name in self.selected]
+        # A whole gate needs them for its approval.
+        self.needs_files = (check == GATE and self.selected_jobs == self.jobs) or any(
+            job.suite.uses("FILES") for job in self.selected_jobs
+        )
 
-    def build_commands(self) -> list[str]:
-        """The files are copied, because `make released` and other clones overwrite those in the target folder."""
-        if self.program.exists() or not any(job.entry.tests_build for job in self.selected_jobs):
+    def native_commands(self) -> list[str]:
+        """Builds the packages of this machine's architecture, which are all that most entries take."""
+        if self.program.exists() or not (self.needs_files or any(job.entry.tests_build for job in self.selected_jobs)):
             return []
-        target = shlex.quote(self.request.variables["CARGO_TARGET_DIR"])
         folder = shlex.quote(str(self.folder))
         # A peer that does not compile stops only its own entries, whose preparation tries again.
         peers = dict.fromkeys(f"{step} || true" for job in self.selected_jobs for step in job.peer_builds())
         version, native = self.request.variables["PACKAGE_VERSION"], self.request.variables["NATIVE"]
         archive = f"kelson-{version}-linux-{native}.tar.gz"
-        arches = "amd64 arm64" if (self.profile, native) == ("dist", "amd64") else native
         return [
-            # Packages of earlier versions would be taken for these.
-            f"rm -rf {target}/package {folder}/package {folder}/files",
+            f"rm -rf {folder}/package {folder}/files",
             # Link-time optimisation uses one core. Go's compiler takes the idle time.
             f"nice -n 19 bash -c {shlex.quote('; '.join(peers))} &",
-            f"{MAKE} release PROFILE={self.profile} ARCHES='{arches}'",
+            *self.package_commands(native),
             "wait $!",
-            f"cp -R {target}/package {folder}/package",
-            f"cp -R {target}/releases/{version} {folder}/files",
             # The suites get the binary that users get.
-            f"tar -xzOf {folder}/files/{archive} --wildcards '*/bin/kelson' >{folder}/kelson.part",
+            f"tar -xzOf {folder}/package/{archive} --wildcards '*/bin/kelson' >{folder}/kelson.part",
             f"chmod +x {folder}/kelson.part",
         ]
 
-    def build(self) -> None:
-        self.folder.mkdir(parents=True, exist_ok=True)
-        if commands := self.build_commands():
-            if not self.request.variables["PORTABLE"]:
-                sys.exit("the files of a release are built with compilers from conda-forge; install micromamba")
-            log = self.folder / "build.log"
-            try:
-                if not succeeds("\n".join(commands), os.environ, log, BUILD_SECONDS):
-                    sys.exit(f"the build has failed; see {log}")
-            except TimeoutError:
-                sys.exit(f"the build has not ended; see {log}")
-            if product_digest() != self.product:
-                sys.exit("the sources have changed during the build")
-            self.program.with_suffix(".part").rename(self.program)
+    def remaining_commands(self) -> list[str]:
+        """Adds the other architecture, and collects the files to publish."""
+        if self.is_prebuilt or self.files.exists() or not self.needs_files:
+            return []
+        folder = shlex.quote(str(self.folder))
+        native = self.request.variables["NATIVE"]
+        others = ["arm64"] if (self.profile, native) == ("dist", "amd64") else []
+        return [
+            *(command for arch in others for command in self.package_commands(arch)),
+            f"{MAKE} release-folder ARCHES='{' '.join([native, *others])}' PACKAGES={folder}/package RELEASES={folder}",
+        ]
 
-    @property
-    def files_digest(self) -> str:
-        """Identifies the bytes under test: all files of the release, or else the prebuilt program."""
-        file = self.program if self.is_prebuilt else self.folder / "files/SHA256SUMS"
-        return cached_digest(file) if self.program.exists() else ""
+    def package_commands(self, arch: str) -> list[str]:
+        """The files are copied, because `make released` and other clones overwrite those in the target folder."""
+        packages = shlex.quote(f"{self.request.variables['CARGO_TARGET_DIR']}/package")
+        return [
+            # Packages of earlier versions would be taken for these.
+            f"rm -rf {packages}",
+            f"{MAKE} release-packages PROFILE={self.profile} ARCHES={arch}",
+            f"cp -RT {packages} {shlex.quote(str(self.folder))}/package",
+        ]
+
+    def build(self) -> None:
+        """Each of the two stages is kept once it has ended, so an interruption loses at most one."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        if commands := self.native_commands():
+            self.run_stage(commands)
+            self.program.with_suffix(".part").rename(self.program)
+        if commands := self.remaining_commands():
+            self.run_stage(commands)
+            (self.folder / self.request.variables["PACKAGE_VERSION"]).rename(self.files)
+
+    def run_stage(self, commands: list[str]) -> None:
+        if not self.request.variables["PORTABLE"]:
+            sys.exit("the files of a release are built with compilers from conda-forge; install micromamba")
+        log = self.folder / "build.log"
+        try:
+            if not succeeds("\n".join(commands), os.environ, log, BUILD_SECONDS):
+                sys.exit(f"the build has failed; see {log}")
+        except TimeoutError:
+            sys.exit(f"the build has not ended; see {log}")
+        if product_digest() != self.product:
+            sys.exit("the sources have changed during the build")
+
+    def digest_for(self, entry: Entry) -> str:
+        """Identifies the bytes that an entry tests. The native packages are made once, together with the program."""
+        file = self.files / "SHA256SUMS" if entry.suite.uses("FILES") else self.program
+        return cached_digest(file) if entry.tests_build and file.exists() else ""
 
     def obstacle(self, results: Iterable[Result]) -> str:
         """Returns why the files may not be published although all entries of the gate have passed, or nothing."""
-        if others := [result.suite for result in results if result.program not in ("", self.files_digest)]:
+        if not self.files.exists():
+            return "this machine has not built them; run the gate without ONLY"
+        if others := [one.suite for one in results if one.program != self.digest_for(self.entries[one.suite])]:
             names = " ".join(others)
             return f'these have tested another build of the same sources; repeat them: AGAIN=1 ONLY="{names}"'
-        return "" if self.files_digest else "this machine has not built them; run the gate without ONLY"
+        return ""
 
 
 def require_commit() -> None:
@@ -187,7 +218,7 @@ class ReleaseJob(Job):
         if suite.uses("NEW"):
             own["NEW"] = str(release.folder / "package")
         if suite.uses("FILES"):
-            own["FILES"] = str(release.folder / "files")
+            own["FILES"] = str(release.files)
         # On the command line, ONLY selects entries. It is not for their drivers.
         variables = with_assignments(request.variables, own) | {"ONLY": own.get("ONLY", "")}
         variables["FIGURES"] = str(release.folder / suite.name)
@@ -220,7 +251,7 @@ class ReleaseJob(Job):
     def new_result(self) -> Result:
         return replace(
             super().new_result(),
-            program=self.release.files_digest if self.entry.tests_build else "",
+            program=self.release.digest_for(self.entry),
             content=self.content,
             changes="",
             entry=self.entry.digest,

@@ -7,14 +7,17 @@ from runner.run_test import TABLE, CheckoutTest
 
 PACKAGE = """
 PORTABLE := yes
-FOLDER = $(CARGO_TARGET_DIR)/releases/$(PACKAGE_VERSION)
-release: package-node
-\t@printf '<$(PROFILE)>' >>$(CACHE)/trace
-\t@mkdir -p $(CARGO_TARGET_DIR)/package $(FOLDER)
+NATIVE := amd64
+release-packages: package-node
+\t@printf '<$(PROFILE)$(addprefix -,$(filter arm64,$(ARCHES)))>' >>$(CACHE)/trace
+\t@[ ! -e $(CACHE)/broken-$(ARCHES) ]
+\t@mkdir -p $(PACKAGES)
 \t@install -D program.sh $(CARGO_TARGET_DIR)/kelson/bin/kelson
 \t@echo ": built by $$$$" >>$(CARGO_TARGET_DIR)/kelson/bin/kelson
-\t@tar -C $(CARGO_TARGET_DIR) -czf $(FOLDER)/kelson-$(PACKAGE_VERSION)-linux-$(NATIVE).tar.gz kelson
-\t@cd $(FOLDER) && sha256sum *.tar.gz >SHA256SUMS
+\t@tar -C $(CARGO_TARGET_DIR) -czf $(PACKAGES)/kelson-$(PACKAGE_VERSION)-linux-$(ARCHES).tar.gz kelson
+release-folder:
+\t@install -D -t $(RELEASES)/$(PACKAGE_VERSION) $(ARCHES:%=$(PACKAGES)/kelson-$(PACKAGE_VERSION)-linux-%.tar.gz)
+\t@cd $(RELEASES)/$(PACKAGE_VERSION) && sha256sum *.tar.gz >SHA256SUMS
 package-node toolchain setup share-target:
 \t@:
 """
@@ -23,6 +26,10 @@ SUITES = f"""
 [driver.packaged]
 minutes = 1
 command = '[ -d "$NEW" ]; {PASS}'
+
+[driver.published]
+minutes = 1
+command = '(cd "$FILES"; sha256sum --check SHA256SUMS; ls *arm64*); {PASS}'
 
 [driver.measured]
 minutes = 1
@@ -51,6 +58,7 @@ class ReleaseTest(CheckoutTest):
         self.name = check
         with (self.checkout / "Makefile").open("a") as makefile:
             makefile.write(PACKAGE)
+        (self.checkout / "Cargo.toml").write_text('version = "1.0.0"')
         (self.checkout / "program.sh").write_text(f"#!/bin/sh\n{PASS}\n")
         (self.checkout / "tests/suites/suites.toml").write_text(TABLE + SUITES)
         for name in ("release", "periodic"):
@@ -73,13 +81,13 @@ class ReleaseTest(CheckoutTest):
         self.assertEqual(self.started(), ["pages"])
         self.assertRegex(self.check(), rf"program +passed +1 of 1 +{first} +dist +\d+:\d\d")
         self.assertEqual(self.started("AGAIN=1"), everything)
-        self.assertEqual(self.trace(), "<dist>")
+        self.assertEqual(self.trace(), "<dist><dist-arm64>")
 
         self.assertEqual(self.started("PROFILE=release"), everything)
         (self.checkout / "code.rs").touch()
         self.commit()
         self.assertEqual(self.started(), everything)
-        self.assertEqual(self.trace(), "<dist><release><dist>")
+        self.assertEqual(self.trace(), "<dist><dist-arm64><release><dist><dist-arm64>")
 
     def test_a_failed_node_package_stops_the_check_and_a_failed_peer_only_its_entry(self) -> None:
         (self.checkout / ".ci").mkdir(exist_ok=True)
@@ -99,7 +107,7 @@ class ReleaseTest(CheckoutTest):
             (self.checkout / file).touch()
             self.commit()
             self.assertEqual(self.started(), repeated)
-        self.assertEqual(self.trace(), "<dist>")
+        self.assertEqual(self.trace(), "<dist><dist-arm64>")
 
     def test_a_change_of_a_tutorial_repeats_the_entries_with_packages(self) -> None:
         self.define("program = {}", "packaged = {}")
@@ -114,6 +122,28 @@ class ReleaseTest(CheckoutTest):
         self.assertIn("1 of 2 entries have passed", self.check("ONLY=good", succeeds=False))
         self.assertEqual(self.trace(), "<good>")
         self.assertEqual(self.started(), ["program"])
+
+    def test_only_the_published_files_wait_for_the_other_architecture(self) -> None:
+        self.define("program = {}", "packaged = {}", "published = {}")
+        self.assertEqual(self.started("ONLY=program packaged", succeeds=False), ["program", "packaged"])
+        self.assertEqual(self.trace(), "<dist>")
+
+        (self.cache / "broken-arm64").touch()
+        self.assertIn("the build has failed", self.check(succeeds=False))
+        (self.cache / "broken-arm64").unlink()
+        shutil.rmtree(self.cache / "target")
+        self.assertEqual(self.started(), ["published"])
+        self.assertEqual(self.trace(), "<dist><dist-arm64><dist-arm64>")
+        self.assertTrue((self.cache / "suites/approved").exists())
+
+        # The files to publish are made again, with other bytes for arm64.
+        shutil.rmtree((self.cache / "suites/approved").resolve())
+        self.assertIn('repeat them: AGAIN=1 ONLY="published"', self.check(succeeds=False))
+
+    def test_periodic_suites_need_only_the_native_packages(self) -> None:
+        self.define("program = {}", "packaged = {}", check="periodic")
+        self.check()
+        self.assertEqual(self.trace(), "<dist>")
 
     def test_other_arguments_repeat_an_entry(self) -> None:
         self.define('good = { ARGS = "few" }', check="periodic")
@@ -201,7 +231,7 @@ class ReleaseTest(CheckoutTest):
         self.check("ONLY=program", succeeds=False)
         self.assertFalse(approved.exists())
         self.check()
-        self.assertEqual(len(list(approved.glob("*.tar.gz"))), 1)
+        self.assertEqual(len(list(approved.glob("*.tar.gz"))), 2)
         self.assertIn("no files are approved", self.check("PROFILE=release"))
         self.assertFalse(approved.exists())
 

@@ -93,7 +93,10 @@ class TableTest(unittest.TestCase):
         )
         for check in CHECKS:
             commands = make("-n", "suite", f"NAME={check}", "MOBY=a", "CSI_DRIVER=a")
-            self.assertEqual(re.findall(r"(?m)^make .* (build|compile|package|release)(?: |$)", commands), ["release"])
+            # No entry builds a program of its own, and no architecture is built twice.
+            builds = re.findall(r"(?m)^make .* ((?:build|compile|package|release|release-packages)(?: .*|$))", commands)
+            self.assertEqual({build.split()[0] for build in builds}, {"release-packages"})
+            self.assertEqual(len(builds), len(set(builds)))
             printed += commands
         printed = re.sub(r"\$\(find .*\)", "kelson.deb", printed).replace("\\\n", "")
 

@@ -1,7 +1,7 @@
 // Command flood sends one request again and again, and prints how many responses had each status, as JSON.
 // Without -rate, a few workers each wait for their response, which measures what the server can handle.
-// With -rate, requests start on time whatever the server does. Each {unique} in the body becomes a word that is new for
-// each request.
+// Each {unique} in the body then becomes a word that is new for each request. With -rate, requests start on time, unless
+// the server's limits of HTTP/2 hold them back.
 package main
 
 import (
@@ -11,7 +11,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"log"
 	"math/rand/v2"
 	"net/http"
 	"os"
@@ -36,17 +35,18 @@ var (
 	duration = flag.Duration("duration", time.Second, "time after which all requests are cancelled")
 )
 
+func method() string {
+	if *body == "" {
+		return http.MethodGet
+	}
+	return http.MethodPost
+}
+
 // send returns the status of the response, "cancelled" or "failed".
 func send(ctx context.Context, client *http.Client) string {
-	method := http.MethodGet
-	if *body != "" {
-		method = http.MethodPost
-	}
 	content := strings.ReplaceAll(*body, "{unique}", fmt.Sprintf("%016x", rand.Uint64()))
-	request, err := http.NewRequestWithContext(ctx, method, *url, strings.NewReader(content))
-	if err != nil {
-		log.Fatal(err)
-	}
+	request, err := http.NewRequestWithContext(ctx, method(), *url, strings.NewReader(content))
+	check(err)
 	request.Header.Set("Authorization", "Bearer "+*token)
 	request.Header.Set("Content-Type", "application/json")
 	response, err := client.Do(request)
@@ -63,8 +63,7 @@ func send(ctx context.Context, client *http.Client) string {
 	return "failed"
 }
 
-func main() {
-	flag.Parse()
+func sendFromWorkers() map[string]int {
 	clients := make([]*http.Client, connections)
 	for index := range clients {
 		// The server of the test signs its own certificate.
@@ -79,25 +78,25 @@ func main() {
 	)
 	ctx, cancel := context.WithTimeout(context.Background(), *duration)
 	defer cancel()
-	count := func(index int) {
-		outcome := send(ctx, clients[index%connections])
-		lock.Lock()
-		defer lock.Unlock()
-		counts[outcome]++
-	}
-	for index := 0; *rate == 0 && index < workers; index++ {
+	for index := range workers {
 		running.Go(func() {
 			for ctx.Err() == nil && (*limit == 0 || begun.Add(1) <= *limit) {
-				count(index)
+				outcome := send(ctx, clients[index%connections])
+				lock.Lock()
+				counts[outcome]++
+				lock.Unlock()
 			}
 		})
 	}
-	for index, began := 0, time.Now(); *rate > 0 && ctx.Err() == nil; index++ {
-		time.Sleep(time.Until(began.Add(time.Duration(float64(index) / *rate * float64(time.Second)))))
-		running.Go(func() { count(index) })
-	}
 	running.Wait()
-	if err := json.NewEncoder(os.Stdout).Encode(counts); err != nil {
-		log.Fatal(err)
+	return counts
+}
+
+func main() {
+	flag.Parse()
+	run := sendFromWorkers
+	if *rate > 0 {
+		run = sendAtRate
 	}
+	check(json.NewEncoder(os.Stdout).Encode(run()))
 }

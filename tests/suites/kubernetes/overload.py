@@ -123,7 +123,7 @@ def main() -> bool:
     if not is_isolated():
         subprocess.run(["go", "build", "-trimpath", "-o", flood, "./flood"], cwd=REPOSITORY / "tests/peers", check=True)
         restart_isolated()
-    # The generator shares the cores. With frequent garbage collection it cannot keep its rate.
+    # The generator shares the cores. With frequent garbage collection it would measure a lower capacity.
     if not options.real:
         os.environ.setdefault("GOGC", "800")
     (programs / "tokens").write_text(USERS)

@@ -10,13 +10,15 @@ import (
 	"iter"
 	"log"
 	"os"
+	"time"
 )
 
 // Steps of a sequence.
 const sequenceLength = 12
 
-// Runs of a sequence with an ambiguous $time. A new second between two steps causes one by chance, and a replay would
-// not have it. A grace period causes one in each run, also in a replay.
+// Runs of a sequence whose outcome may depend on the clock. A new second between two steps comes by chance, and a
+// replay would not have it. It makes $time ambiguous, and it changes a default such as the timeAdded of a taint, and
+// with it the generation. A grace period makes $time ambiguous in each run, also in a replay.
 const recordingAttempts = 3
 
 // recording is a sequence with the outcomes on the reference server. The steps never depend on Kelson, and outcomes
@@ -42,12 +44,15 @@ func recordOnce(material *catalog, seed uint64) (r recording, isAmbiguous bool) 
 	reference := newSession(material.reference, g.home)
 	defer reference.close()
 	r = recording{Seed: seed, Home: g.home}
+	began := time.Now()
 	for range sequenceLength {
 		next := g.next(reference)
 		isAmbiguous = isAmbiguous || reference.isAmbiguous(next)
 		r.Steps, r.Outcomes = append(r.Steps, next), append(r.Outcomes, reference.run(next))
 	}
-	return r, isAmbiguous
+	// A longer sequence has a new second in each run.
+	hasNewSecond := time.Now().Unix() != began.Unix() && time.Since(began) < time.Second
+	return r, isAmbiguous || hasNewSecond
 }
 
 // recordSteps runs given steps on the reference server.

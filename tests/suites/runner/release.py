@@ -26,6 +26,8 @@ DRIVERS = (":!tests/suites",)
 MANUAL = (":!*.md", ":!docs/images")
 TEST_SCRIPTS = ("run", "test", "peers", "semver", "inline-exports", "check-packages", "check-portable")
 TESTS = (":!tests", ":!fuzz", ":!benches/portal", *(f":!.ci/{name}" for name in TEST_SCRIPTS))
+# These make the files of a release around the program, and cannot change it.
+PACKAGING = (".github", *(f".ci/{name}" for name in ("action", "image", "package-node", "release", "go-licences")))
 
 
 @dataclass(frozen=True)
@@ -70,9 +72,16 @@ def content_digest(*patterns: str) -> str:
 
 
 def product_digest() -> str:
-    """Identifies the sources of the packages. The tests have the versions of the node's programs, and an example."""
-    modules = content_digest("tests/upstream/go.mod", "tests/peers/containerd/go.mod", "tests/peers/operator")
-    return hashlib.sha256(f"{content_digest(*MANUAL, *TESTS)} {modules}".encode()).hexdigest()
+    """Identifies the sources of the program, and the versions of the node's programs, which are among the tests."""
+    sources = content_digest(*MANUAL, *TESTS, *(f":!{path}" for path in PACKAGING))
+    modules = content_digest("tests/upstream/go.mod", "tests/peers/containerd/go.mod")
+    return hashlib.sha256(f"{sources} {modules}".encode()).hexdigest()
+
+
+def packages_digest() -> str:
+    """Identifies the sources of all files of a release, which include the example operator."""
+    packaging = content_digest(*PACKAGING, "tests/peers/operator")
+    return hashlib.sha256(f"{product_digest()} {packaging}".encode()).hexdigest()
 
 
 def describe_machine() -> str:
@@ -115,7 +124,8 @@ class Release:
         label = request.program_digest[:12] if self.is_prebuilt else self.profile
         self.sources = current_sources()
         self.product = product_digest()
-        self.folder = request.folder / f"release-{self.product[:12]}-{label}"
+        self.packages = packages_digest()
+        self.folder = request.folder / f"release-{self.packages[:12]}-{label}"
         self.record = read_record()
         self.program = Path(request.given.get("PROGRAM", self.folder / "kelson"))
         # What a release publishes.
@@ -188,7 +198,7 @@ class Release:
                 sys.exit(f"the build has failed; see {log}")
         except TimeoutError:
             sys.exit(f"the build has not ended; see {log}")
-        if product_digest() != self.product:
+        if packages_digest() != self.packages:
             sys.exit("the sources have changed during the build")
 
     def digest_for(self, entry: Entry) -> str:
@@ -241,7 +251,7 @@ class ReleaseJob(Job):
         files = product
         if self.entry.tests_packages:
             # They follow the tutorials.
-            files += content_digest("docs/tutorials")
+            files += packages_digest() + content_digest("docs/tutorials")
         if suite.tests_manual:
             files += content_digest("*.md", ":!docs/reference/measurements.md", *DRIVERS)
         elif suite.is_target or not self.entry.tests_build:

@@ -117,6 +117,18 @@ class ReleaseTest(CheckoutTest):
         self.commit()
         self.assertEqual(self.started(), ["packaged"])
 
+    def test_a_change_of_the_image_builds_the_files_again_and_keeps_the_passes_of_the_program(self) -> None:
+        self.define("program = {}", "packaged = {}")
+        self.check()
+        (self.checkout / ".ci").mkdir(exist_ok=True)
+        (self.checkout / ".ci/image").touch()
+        self.commit()
+        # The script that stands for the program is different in each build.
+        output = self.check(succeeds=False)
+        self.assertEqual(re.findall(r"(?m)^running (\S+)", output), ["packaged"])
+        self.assertIn('repeat them: AGAIN=1 ONLY="program"', output)
+        self.assertEqual(self.trace(), "<dist><dist-arm64>" * 2)
+
     def test_entries_without_the_program_do_not_build_it(self) -> None:
         self.define("program = {}", "good = {}")
         self.assertIn("1 of 2 entries have passed", self.check("ONLY=good", succeeds=False))

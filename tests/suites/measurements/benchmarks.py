@@ -103,6 +103,7 @@ def pods(report: Any) -> list[Table]:
     columns = {
         "s": "seconds",
         "CPU ms per pod": "cpu_ms_per_pod",
+        "of which the store": "store_cpu_ms_per_pod",
         "kB written per pod": "written_kb_per_pod",
         "MiB stored": "stored_mib",
         "peak MiB": "peak_mib",

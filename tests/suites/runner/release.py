@@ -202,7 +202,10 @@ class Release:
             sys.exit("the sources have changed during the build")
 
     def digest_for(self, entry: Entry) -> str:
-        """Identifies the bytes that an entry tests. The native packages are made once, together with the program."""
+        """Identifies the bytes that an entry tests."""
+        if entry.suite.uses("NEW"):
+            native = sorted(self.folder.glob(f"package/**/*{self.request.variables['NATIVE']}*"))
+            return hashlib.sha256(" ".join(map(cached_digest, native)).encode()).hexdigest()
         file = self.files / "SHA256SUMS" if entry.suite.uses("FILES") else self.program
         return cached_digest(file) if entry.tests_build and file.exists() else ""
 

@@ -262,6 +262,15 @@ class ReleaseTest(CheckoutTest):
         self.check(succeeds=False)
         self.assertFalse(approved.is_symlink())
 
+    def test_packages_that_are_made_again_around_the_same_program_are_not_approved(self) -> None:
+        self.define("program = {}", "packaged = {}")
+        self.check()
+        folder = (self.cache / "suites/approved").resolve().parent
+        (folder / "package/node").mkdir()
+        (folder / "package/node/kelson-node_1.0.0_amd64.deb").write_text("not tested")
+        self.assertIn('repeat them: AGAIN=1 ONLY="packaged"', self.check(succeeds=False))
+        self.check("AGAIN=1", "ONLY=packaged")
+
     def test_the_gate_neither_keeps_earlier_passes_nor_waits_for_periodic_suites(self) -> None:
         self.define("program = {}")
         (self.checkout / "tests/suites/periodic.toml").write_text('any = { ONLY = "false" }')

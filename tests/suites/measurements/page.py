@@ -89,11 +89,13 @@ class Page:
 
         passes = Counter(row[1].startswith(Status.PASSED) for row in rows)
         absent = [name for name in names if name not in self.results]
-        parts = [
+        summary = (
             f"Of {len(names)} entries, {passes[True]} passed, {passes[False]} failed, "
-            f"and {len(absent)} have no recorded result.",
-            markdown_table(["entry", "result", "checks", "scope"], rows),
-        ]
+            f"and {len(absent)} have no recorded result."
+        )
+        if others := sum(row[1] == f"{Status.PASSED} (other build)" for row in rows):
+            summary += f" Another build accounts for {others} of the passes."
+        parts = [summary, markdown_table(["entry", "result", "checks", "scope"], rows)]
         if absent:
             parts.append(paragraph(f"These have no recorded result for this version: {listed(absent)}."))
         return "\n\n".join(parts)

@@ -52,6 +52,7 @@ class PageTest(unittest.TestCase):
         self.assertIn("| `overload` | passed |", page)
         self.assertIn("figure of overload", page)
         self.assertIn("| `bench-load` | passed (other build) |", page)
+        self.assertIn("Another build accounts for 1 of the passes.", page)
         self.assertNotIn("figure of bench-load", page)
         self.assertNotIn("load.svg", page)
 

@@ -42,6 +42,8 @@ GROUPS = "/apis/scheduling.run.ai/v2alpha2/namespaces/default/podgroups"
 # Pods of a waiting gang, and the GPUs of each.
 GANGS = [(2, 1), (2, 2), (4, 1), (2, 4)]
 ENDED_PODS = 20
+# Events are written at a limited rate, in rounds 0.5 s apart. Three rounds without a write show that none is left.
+EVENTS_SECONDS = 1.5
 SCHEDULER = "kai-scheduler"
 
 MAX_TOTAL_TIME = 1.05
@@ -150,6 +152,14 @@ class ControlPlane:
         """Reads the clocks of the processes, whose IDs are those of clock_getcpuclockid(3)."""
         return sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
 
+    def revision(self) -> int:
+        return int(json.loads(self.connection.send("GET", "/api/v1/namespaces"))["metadata"]["resourceVersion"])
+
+    def has_written_events(self) -> bool:
+        before = self.revision()
+        time.sleep(EVENTS_SECONDS)
+        return self.revision() == before
+
     def is_idle(self) -> bool:
         before = self.cpu_seconds()
         time.sleep(0.1)
@@ -204,6 +214,7 @@ def cpu_for_ended_pod(options: argparse.Namespace, waiting: int) -> float:
         generator = random.Random(options.seed)
         for index in range(waiting):
             cluster.add_gang(f"gang-{index}", QUEUES[index % len(QUEUES)], *generator.choice(GANGS))
+        poll(cluster.has_written_events, "the Events of the waiting gangs")
         poll(cluster.is_idle, "an idle control plane")
 
         spent = 0.0

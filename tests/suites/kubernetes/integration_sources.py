@@ -245,6 +245,9 @@ def redirect_controllers(kubernetes: Path) -> None:
     # Tests wait for changes of this graph. It only follows the API server, because no workers run.
     collector = controllers / "garbagecollector/garbagecollector.go"
     insert(collector, start_of("Run"), if_separate("go gc.dependencyGraphBuilder.Run(ctx)"))
+    # A dependent's event that follows the end of its owner adds a virtual node, which only a worker would remove.
+    is_observed = "node, ok := gc.dependencyGraphBuilder.uidToNode.Read(u)\nreturn ok && node.isObserved()"
+    insert(collector, start_of("GraphHasUID"), if_separate(is_observed))
     insert(controllers / "certificates/signer/signer.go", r"(?=^\tsigner, err := newSigner\()", SIGNER_FLAGS)
     (kubernetes / "cmd/kube-controller-manager/app/testing/testserver.go").write_text(CONTROLLER_MANAGER)
     for name, function, result in SKIPPED_FUNCTIONS:

@@ -246,12 +246,24 @@ fn a_machine_joins_and_leaves() {
     let programs = programs().expect("programs").display().to_string();
     let folders = ["--data-dir", &folder, "--program-dir", &programs];
     let images = [machine.path("0.tar"), machine.path("1.tar")];
-    let mut command = machine.command(KELSON);
-    command.args(["node", "join", &credentials, "--name", "worker", "--label", "disk=fast"]).args(folders);
-    let mut node = Program::start("kelson node join", command.args(each("--image", &images)));
-    node.wait_until_ready(START);
+    let join = || {
+        let mut command = machine.command(KELSON);
+        command.args(["node", "join", &credentials, "--name", "worker", "--label", "disk=fast"]).args(folders);
+        let mut node = Program::start("kelson node join", command.args(each("--image", &images)));
+        node.wait_until_ready(START);
+        node
+    };
+    let mut node = join();
     machine.until(&kubectl, &["get", "nodes", "-l", "disk=fast,kelson.dev/containers=real"], "worker");
     machine.until(&kubectl, &["-n", "kube-system", "get", "deployment", "coredns"], "1/1");
+    // The node starts again without its archives, and still has their images.
+    end(&mut node);
+    images.iter().for_each(|archive| std::fs::remove_file(archive).expect("an archive"));
+    let mut node = join();
+    assert!(node.output().contains("0.tar: no such file"), "{}", node.output());
+    let overrides = r#"--overrides={"spec": {"nodeName": "worker"}}"#;
+    machine.kubectl(&["run", "later", "--restart=Never", "--image", IMAGE, overrides, "--", "true"]);
+    machine.until(&kubectl, &["get", "pod", "later"], "Completed");
     // Containers run on without the node's programs, and end when the machine leaves.
     end(&mut node);
     let server = ["pidof", "coredns"];

@@ -54,9 +54,7 @@ impl Worker {
         }
         findings.push(checks::address(machine.address));
         checks::require(findings)?;
-        for archive in &images {
-            ensure!(archive.is_file(), "--image {}: no such file", archive.display());
-        }
+        let images = present_archives(images, &layout)?;
         let node = RealNode { images, ..RealNode::new(programs, machine, layout, settings, Kubeconfig::default()) };
         Ok(Worker { node, overrides: ProgramOverrides::default() })
     }
@@ -143,9 +141,34 @@ impl Worker {
     }
 }
 
+/// A new node refuses a missing archive. One that has run keeps the images that it imported, and must come back after
+/// a reboot also when the archive has been deleted.
+fn present_archives(mut archives: Vec<PathBuf>, layout: &NodeLayout) -> Result<Vec<PathBuf>> {
+    for missing in archives.extract_if(.., |archive| !archive.is_file()) {
+        let problem = format!("--image {}: no such file; correct the path, or remove it", missing.display());
+        ensure!(layout.has_node(), problem);
+        tracing::warn!("{problem}. The node starts with the images that it already has");
+    }
+    Ok(archives)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_new_node_refuses_a_missing_archive() {
+        let folder = tempfile::tempdir().unwrap();
+        let layout = NodeLayout { folder: folder.path().join("node") };
+        let archives = ["deleted.tar", "kept.tar"].map(|name| folder.path().join(name));
+        std::fs::write(&archives[1], "").unwrap();
+
+        let error = present_archives(archives.to_vec(), &layout).unwrap_err().to_string();
+        assert!(error.contains("deleted.tar: no such file; correct the path"), "{error}");
+
+        layout.write("containerd.toml", "").unwrap();
+        assert_eq!(present_archives(archives.to_vec(), &layout).unwrap(), archives[1..]);
+    }
 
     #[tokio::test]
     async fn the_token_of_servers_is_refused_before_any_call() {

@@ -6,6 +6,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
+use object::Endianness;
+use object::elf::FileHeader64;
+use object::read::elf::{FileHeader, ProgramHeader};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
@@ -55,7 +58,7 @@ struct ImageCommand {
     user: &'static str,
 }
 
-/// Packs the archive of an image.
+/// Packs the archive of an image. It warns of programs that cannot start in it; a pod may still mount what they lack.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -71,7 +74,30 @@ pub fn archive(image: &ImageSpec) -> Result<Vec<u8>> {
         let given: BTreeSet<String> = contents.iter().map(|content| content.path.clone()).collect();
         contents.extend(shell(busybox)?.into_iter().filter(|content| !given.contains(&content.path)));
     }
+    for (program, loader) in missing_loaders(&contents) {
+        tracing::warn!(
+            "{program} is linked dynamically and cannot start, because the image lacks {loader}: link it statically \
+             (in Go, with CGO_ENABLED=0), or add the files that `ldd` lists as FILE=PATH"
+        );
+    }
     pack(&image.name, &contents, &start)
+}
+
+/// The paths of the programs whose dynamic loader is not in the image, each with that of its loader.
+fn missing_loaders(contents: &[ImageEntry]) -> impl Iterator<Item = (&str, &str)> {
+    contents.iter().filter_map(|content| {
+        let EntryData::File(program, _) = &content.data else { return None };
+        let loader = loader(program)?;
+        contents.iter().all(|other| other.path != loader).then_some((content.path.as_str(), loader))
+    })
+}
+
+/// `None` for a static program, and for a file that is no 64-bit ELF program.
+fn loader(program: &[u8]) -> Option<&str> {
+    let header = FileHeader64::<Endianness>::parse(program).ok()?;
+    let endian = header.endian().ok()?;
+    let segments = header.program_headers(endian, program).ok()?;
+    str::from_utf8(segments.iter().find_map(|segment| segment.interpreter(endian, program).ok()?)?).ok()
 }
 
 /// Reads the files (`FILE[=PATH]`). One that is given again becomes a link to its first path.
@@ -234,6 +260,22 @@ mod tests {
         let layer = unpack(layer);
         assert_eq!(layer["usr/bin/busybox"], b"program");
         assert!(["bin/sh", "tmp/", "usr/", "usr/bin/"].iter().all(|path| layer.contains_key(*path)), "{layer:?}");
+    }
+
+    #[test]
+    fn a_dynamic_program_lacks_its_loader_until_that_is_added() {
+        let file = |path: &str, data: Vec<u8>| ImageEntry { path: path.into(), data: EntryData::File(data, 0) };
+        let mut contents = vec![
+            file("/pause", pause::program(std::env::consts::ARCH).unwrap()),
+            file("/etc/settings", b"\x7fELF is no program".to_vec()),
+            file("/bin/env", std::fs::read("/usr/bin/env").unwrap()),
+        ];
+        let [("/bin/env", loader)] = missing_loaders(&contents).collect::<Vec<_>>()[..] else { panic!("not one") };
+        assert!(Path::new(loader).is_file(), "{loader}");
+
+        let added = file(loader, Vec::new());
+        contents.push(added);
+        assert_eq!(missing_loaders(&contents).count(), 0);
     }
 
     #[test]

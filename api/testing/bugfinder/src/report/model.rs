@@ -24,6 +24,8 @@ pub struct Report {
     pub writes: usize,
     /// More than `runs` has if the check ended early.
     pub planned_runs: usize,
+    /// A signal has ended the check, so it has not passed even without failures.
+    pub interrupted: bool,
     pub runs: Vec<Run>,
     pub failures: Vec<Failure>,
     /// Remarks on the check as a whole.

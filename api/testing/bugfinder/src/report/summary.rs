@@ -80,12 +80,14 @@ impl Report {
     }
 
     pub(super) fn has_passed(&self) -> bool {
-        self.has_evidence() && self.failures.is_empty() && self.count(Outcome::Failed) + self.count(Outcome::Error) == 0
+        let is_clean = self.failures.is_empty() && self.count(Outcome::Failed) + self.count(Outcome::Error) == 0;
+        self.has_evidence() && is_clean && !self.interrupted
     }
 
     pub(super) fn verdict(&self) -> String {
         let mut verdict = match (self.failures.len(), self.count(Outcome::Failed)) {
             _ if !self.has_evidence() => "Nothing was checked".to_owned(),
+            (0, 0) if self.interrupted => "Interrupted before any failure".to_owned(),
             (0, 0) => "No failures".to_owned(),
             (0, runs) => counted(runs, "failed run"),
             (failures, _) => counted(failures, "failure"),

@@ -49,6 +49,7 @@ fn report(suffix: &str) -> Report {
         clean_runs: 3,
         writes: 1,
         planned_runs: 9,
+        interrupted: false,
         runs,
         failures: vec![failure],
         notes: vec![text("the time ran out")],
@@ -134,6 +135,15 @@ fn a_check_whose_faults_were_not_reached_does_not_pass() {
     let report = Report { runs: vec![Run::default()], ..Report::default() };
     assert!(report.text(false).contains("Nothing was checked, 1 run not reached"));
     assert!(report.junit().contains("<error message=\"Nothing was checked"));
+}
+
+#[test]
+fn an_interrupted_check_does_not_pass() {
+    let mut report = Report { runs: vec![Run { injected: true, ..Run::default() }], ..Report::default() };
+    assert!(report.has_passed() && report.text(false).contains("No failures ("));
+
+    report.interrupted = true;
+    assert!(!report.has_passed() && report.text(false).contains("Interrupted before any failure ("));
 }
 
 #[test]

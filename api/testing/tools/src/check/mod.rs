@@ -113,7 +113,8 @@ async fn check(options: &CheckOptions<'_>, folder: &CheckFolder) -> Result<u8> {
     // The text of a report has only the first sentences.
     report.not_tried.splice(..0, prepared.omissions);
     report.notes.extend(unanswered(folder));
-    let doubt = if stop.is_cancelled() { Some("the check was interrupted") } else { doubt(&report) };
+    report.interrupted = stop.is_cancelled();
+    let doubt = if report.interrupted { Some("the check was interrupted") } else { doubt(&report) };
     let code = if report.failures.is_empty() { 0 } else { FOUND };
     publish(options, report, doubt)?;
 

@@ -28,6 +28,23 @@ fn kelson_apiserver_refuses_mistakes_and_flags_without_effect() {
     }
 }
 
+#[test]
+fn without_a_store_kelson_apiserver_names_the_address_and_fails_also_when_its_log_is_closed() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let store = format!("http://127.0.0.1:{}", free_port());
+    let mut command = Command::new(KELSON);
+    command.args(["apiserver", "--etcd-servers", &store, "--api-listen", "127.0.0.1:0"]).current_dir(folder.path());
+
+    let output = command.output().expect("it starts");
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{errors}");
+    assert!(errors.contains(&format!("the store at {store} does not answer")), "{errors}");
+
+    let (reader, log) = std::io::pipe().expect("a pipe");
+    drop(reader);
+    assert_eq!(command.stderr(log).status().expect("it starts").code(), Some(1));
+}
+
 #[tokio::test]
 async fn both_names_take_the_flags_of_the_other() {
     let flags = "--api-listen 127.0.0.1:0 --cert-dir pki --kubeconfig config --log info --manage-pki \

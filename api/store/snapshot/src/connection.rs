@@ -30,7 +30,8 @@ impl StoreConnection {
     /// Connects to the first endpoint that answers.
     pub(crate) async fn connect(&self) -> Result<(Transfer, StatusResponse)> {
         let connected = Transfer::connect(&self.remote()?, self.credentials()?).await;
-        connected.with_context(|| format!("cannot use the store at {}", self.flag))
+        let remedy = "check with `etcdctl endpoint status` that it runs and that this is its client URL";
+        connected.with_context(|| format!("cannot use the store at {} ({remedy})", self.flag))
     }
 
     fn remote(&self) -> Result<RemoteOptions> {

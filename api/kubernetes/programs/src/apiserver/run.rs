@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use kelson_common::tasks::Tasks;
 use kelson_generic::egress::{ProxyVariables, Routing};
 use kelson_kube::interceptor::Interceptor;
@@ -13,6 +13,7 @@ use kelson_kube::{Gateway, GatewayOptions};
 use kelson_kubectl::kubeconfig;
 use kelson_process::{listen, shutdown};
 use kelson_wire::remote::RemoteStore;
+use kelson_wire::store::StoreError;
 use tokio::net::TcpListener;
 
 use super::reload::CertificateFiles;
@@ -127,7 +128,13 @@ async fn start(
     options: GatewayOptions,
 ) -> Result<Gateway> {
     if values.is_kelson() {
-        return Gateway::start_with_options(store, config, options).await.context("API server");
+        return match Gateway::start_with_options(store, config, options).await {
+            Err(kelson_kube::Error::Store(StoreError::Unavailable(cause))) => Err(anyhow!(
+                "the store at {} does not answer: {cause}; start it first, or correct --etcd-servers",
+                values.list("etcd-servers").join(", ")
+            )),
+            started => started.context("API server"),
+        };
     }
     let deadline = tokio::time::Instant::now() + STORE_TIMEOUT;
     let routing = Routing::Proxied(Arc::new(ProxyVariables::from_environment()));

@@ -104,7 +104,8 @@ pub fn print_failure(error: &anyhow::Error) {
     if is_json() {
         json::write_error(Some(std::panic::Location::caller()), "command failed", &format!("{error:#}"));
     } else {
-        eprintln!("kelson: {error:#}");
+        // A reader that has gone must not change the exit code.
+        let _ = writeln!(io::stderr(), "kelson: {error:#}");
     }
 }
 

@@ -35,6 +35,12 @@ pub fn parse(program: Command, arguments: &[String]) -> ArgMatches {
         {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("{noun} {verb}")));
         }
+        // kind and az have a flag for the name.
+        let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+        if text(ContextKind::InvalidArg) == "--name" && text(ContextKind::Usage).contains(" <NAME>") {
+            let tip = "write the name without '--name'".into();
+            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
+        }
         error.exit()
     })
 }

@@ -122,6 +122,21 @@ fn a_mistake_in_the_file_is_named_before_anything_starts() {
 }
 
 #[test]
+fn the_flags_of_other_tools_are_refused_with_the_right_form() {
+    let user = User::new();
+    std::fs::write(user.path("cluster.yaml"), "pools: [{nodes: 1}]").expect("a file");
+    std::fs::write(user.path("untyped.yaml"), "metadata: {name: a}").expect("a file");
+    for (line, expected) in [
+        ("cluster create a -f cluster.yaml", "pass it with --config"),
+        ("cluster create a -f untyped.yaml", "apiVersion and kind must be set"),
+        ("cluster create --name a", "write the name without '--name'"),
+    ] {
+        let error = user.refusal(line);
+        assert!(error.contains(expected), "{line}: {error}");
+    }
+}
+
+#[test]
 fn the_api_server_has_its_address_and_names_and_the_store_its_quota() {
     let user = User::new();
     let file = "{apiServerAddress: 127.0.0.2, apiServerNames: [docker], pools: [{nodes: 1}], \

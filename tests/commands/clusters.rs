@@ -74,7 +74,8 @@ fn named_clusters_come_and_go_and_leave_nothing_behind() {
     {
         assert!(!user.refusal(line).is_empty(), "{line}");
     }
-    assert!(user.refusal("cluster create test0").contains("already exists"));
+    let error = user.refusal("cluster create test0");
+    assert!(error.contains("already exists") && error.contains("kelson cluster delete test0"), "{error}");
     all_at_once("cluster delete NAME");
     assert_eq!(user.traces(), Vec::<String>::new());
     assert!(!user.path("home/.local/share/kelson").exists());

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use kelson_clusters::cluster::version::Version;
 use kelson_clusters::test_cluster::TestProfile;
 use kelson_kubectl::kubeconfig::{self, SearchPath};
@@ -51,7 +51,10 @@ fn read_manifests(config: &ClusterConfig) -> Result<Vec<Manifest>> {
         manifests.push(Manifest { file: "simulation".into(), object });
     }
     for path in &config.file.manifests {
-        let read = manifest::read(path)?;
+        let read = manifest::read(path).map_err(|error| match path.is_file() && ClusterConfig::read(path).is_ok() {
+            true => anyhow!("{} describes a cluster and has no objects: pass it with --config", path.display()),
+            false => error,
+        })?;
         ensure!(!read.is_empty(), "{} has no objects", path.display());
         manifests.extend(read);
     }
@@ -168,7 +171,11 @@ impl Creation {
     async fn create(&self, clusters: &Clusters<'_>) -> Result<String> {
         let name = &self.name;
         let nodes = node_count(&self.document);
-        ensure!(clusters.find(name).await?.is_none(), "the cluster {name} already exists");
+        ensure!(
+            clusters.find(name).await?.is_none(),
+            "the cluster {name} already exists; choose another name, or delete it first: {}",
+            clusters.command(&format!("delete {name}"))
+        );
         let document = sudo::owner::with_creator(self.document.clone());
         let mut profile = self.profile.clone();
         if !clusters.is_remote() {

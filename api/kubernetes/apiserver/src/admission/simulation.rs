@@ -48,8 +48,8 @@ pub fn warn_of_hook(attributes: &Attributes<'_>, object: &Value) -> ApiResult<()
     let is_test = events.split(',').any(|event| event.trim().starts_with("test"));
     attributes.request.notes.warn(match is_test {
         true => format!(
-            "the test {name} can pass without having run: a simulated node guesses that unknown programs and answers \
-             of servers are right. Set simulation.strict to fail such a test, or use a real node"
+            "the test {name} can pass without having run, unless simulation.strict is set: a simulated node guesses \
+             that unknown programs and answers of servers are right. Only a real node runs the test"
         ),
         false => format!(
             "the hook {name} can succeed without having run: on a simulated node it writes no Secrets or other \

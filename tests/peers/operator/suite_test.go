@@ -41,9 +41,10 @@ func eventually(t *testing.T, what string, holds wait.ConditionWithContextFunc) 
 func start(t *testing.T) client.Client {
 	ctrl.SetLogger(logr.Discard())
 	environment := &envtest.Environment{CRDDirectoryPaths: []string{"install.yaml"}, ErrorIfCRDPathMissing: true}
+	// A start that fails can leave the servers running.
+	t.Cleanup(func() { must(t, environment.Stop()) })
 	config, err := environment.Start()
 	must(t, err)
-	t.Cleanup(func() { must(t, environment.Stop()) })
 
 	manager, err := newManager(config)
 	must(t, err)

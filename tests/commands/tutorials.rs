@@ -98,7 +98,8 @@ fn a_bug_in_an_operator_is_found_and_fixed() {
     // The tutorial has no network. It uses the caches that `.ci/peers` has filled, with the same flags.
     let setting = |name: &str| format!("{name}={}", go(&["env", name]).trim());
     let mut configure = user.command("go");
-    configure.args(["env", "-w", "GOPROXY=off"]).args(["GOMODCACHE", "GOCACHE", "CGO_ENABLED"].map(setting));
+    configure.args(["env", "-w", "GOPROXY=off"]);
+    configure.args(["GOMODCACHE", "GOCACHE", "CGO_ENABLED", "GOEXPERIMENT"].map(setting));
     succeeds(configure.arg(setting("GOFLAGS") + " -trimpath"));
 
     // `kelson check` reads in /proc whether the operator waits for a core.

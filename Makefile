@@ -292,6 +292,8 @@ suite measurements $(SUITES):
 		--given '$(strip $(foreach name,$(SUITE_VARIABLES),$(if $(filter command$(if $(filter ARGS ONLY,$(name)), environment),$(origin $(name))),$(name))))' \
 		$(foreach name,$(SUITE_VARIABLES),'$(name)=$(subst ','\'',$($(name)))')
 
+# The last release's package depends on the C++ library of the first g++ on the PATH, and the guest has only Debian's.
+$(RELEASED)/packages: export PATH := /usr/bin:$(PATH)
 $(RELEASED)/packages: | $(RELEASED)/source
 	@$(MAKE) --no-print-directory released PROFILE=release
 	@bash "$(RELEASED)/source/.ci/package" "$(RELEASED)/release/bin/kelson" "$@.part"

@@ -36,13 +36,19 @@ pub fn parse(program: Command, arguments: &[String]) -> ArgMatches {
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::String(format!("{noun} {verb}")));
         }
         // kind and az have a flag for the name.
-        let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-        if text(ContextKind::InvalidArg) == "--name" && text(ContextKind::Usage).contains(" <NAME>") {
+        let has_flag = error.get(ContextKind::InvalidArg).is_some_and(|argument| argument.to_string() == "--name");
+        if error.kind() == ErrorKind::UnknownArgument && has_flag && takes_name(&program, arguments) {
             let tip = "write the name without '--name'".into();
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
         }
         error.exit()
     })
+}
+
+/// Whether the subcommand in `arguments` has a positional argument `NAME`.
+fn takes_name(program: &Command, arguments: &[String]) -> bool {
+    let command = arguments.iter().fold(program, |command, word| command.find_subcommand(word).unwrap_or(command));
+    command.get_positionals().any(|argument| argument.get_value_names().is_some_and(|names| names == ["NAME"]))
 }
 
 /// clap has one heading for all subcommands, so the template has the list.

@@ -127,9 +127,10 @@ fn the_flags_of_other_tools_are_refused_with_the_right_form() {
     std::fs::write(user.path("cluster.yaml"), "pools: [{nodes: 1}]").expect("a file");
     std::fs::write(user.path("untyped.yaml"), "metadata: {name: a}").expect("a file");
     for (line, expected) in [
-        ("cluster create a -f cluster.yaml", "pass it with --config"),
+        ("cluster create a -f cluster.yaml", "pass it only with --config"),
         ("cluster create a -f untyped.yaml", "apiVersion and kind must be set"),
         ("cluster create --name a", "write the name without '--name'"),
+        ("cluster delete --name a", "write the name without '--name'"),
     ] {
         let error = user.refusal(line);
         assert!(error.contains(expected), "{line}: {error}");

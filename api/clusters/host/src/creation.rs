@@ -52,7 +52,7 @@ fn read_manifests(config: &ClusterConfig) -> Result<Vec<Manifest>> {
     }
     for path in &config.file.manifests {
         let read = manifest::read(path).map_err(|error| match path.is_file() && ClusterConfig::read(path).is_ok() {
-            true => anyhow!("{} describes a cluster and has no objects: pass it with --config", path.display()),
+            true => anyhow!("{error:#}; if this is a cluster file, pass it only with --config"),
             false => error,
         })?;
         ensure!(!read.is_empty(), "{} has no objects", path.display());

@@ -58,7 +58,7 @@ struct ImageCommand {
     user: &'static str,
 }
 
-/// Packs the archive of an image. It warns of programs that cannot start in it; a pod may still mount what they lack.
+/// Packs the archive of an image. It only warns of a program without its dynamic loader, which a pod may mount.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -87,7 +87,9 @@ pub fn archive(image: &ImageSpec) -> Result<Vec<u8>> {
 fn missing_loaders(contents: &[ImageEntry]) -> impl Iterator<Item = (&str, &str)> {
     contents.iter().filter_map(|content| {
         let EntryData::File(program, _) = &content.data else { return None };
-        let loader = loader(program)?;
+        // Some libraries, such as libc.so.6, can run as programs.
+        let is_library = content.path.ends_with(".so") || content.path.contains(".so.");
+        let loader = loader(program).filter(|_| !is_library)?;
         contents.iter().all(|other| other.path != loader).then_some((content.path.as_str(), loader))
     })
 }
@@ -268,6 +270,7 @@ mod tests {
         let mut contents = vec![
             file("/pause", pause::program(std::env::consts::ARCH).unwrap()),
             file("/etc/settings", b"\x7fELF is no program".to_vec()),
+            file("/lib/libc.so.6", std::fs::read("/usr/bin/env").unwrap()),
             file("/bin/env", std::fs::read("/usr/bin/env").unwrap()),
         ];
         let [("/bin/env", loader)] = missing_loaders(&contents).collect::<Vec<_>>()[..] else { panic!("not one") };

@@ -145,7 +145,7 @@ impl Worker {
 /// a reboot also when the archive has been deleted.
 fn present_archives(mut archives: Vec<PathBuf>, layout: &NodeLayout) -> Result<Vec<PathBuf>> {
     for missing in archives.extract_if(.., |archive| !archive.is_file()) {
-        let problem = format!("--image {}: no such file; correct the path, or remove it", missing.display());
+        let problem = format!("--image {}: no such file; correct the path, or remove this setting", missing.display());
         ensure!(layout.has_node(), problem);
         tracing::warn!("{problem}. The node starts with the images that it already has");
     }

@@ -136,7 +136,12 @@ async fn open_copy(
         let new = MemberSettings { initial_cluster_state: "new".into(), ..settings.clone() };
         let config = member_config::raft_config(&new, DirectoryState::Empty).await?;
         let alone = Config { founders: Vec::new(), ..config };
-        migration::import(source, alone).await.map_err(|error| format!("cannot copy etcd: {error}"))?;
+        migration::import(source, alone).await.map_err(|error| match error {
+            kelson_follow::Error::Transfer(_) => {
+                format!("cannot copy etcd: {error}; check that it runs, and the URL and credentials of --from")
+            }
+            _ => format!("cannot copy etcd: {error}"),
+        })?;
     }
     member_config::raft_config(settings, DirectoryState::Member).await
 }

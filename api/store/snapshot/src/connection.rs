@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use kelson_follow::SourceOptions;
 use kelson_wire::pb::etcdserverpb::StatusResponse;
 use kelson_wire::remote::{ClientTls, RemoteOptions, Transfer};
@@ -30,8 +30,8 @@ impl StoreConnection {
     /// Connects to the first endpoint that answers.
     pub(crate) async fn connect(&self) -> Result<(Transfer, StatusResponse)> {
         let connected = Transfer::connect(&self.remote()?, self.credentials()?).await;
-        let remedy = "check with `etcdctl endpoint status` that it runs and that this is its client URL";
-        connected.with_context(|| format!("cannot use the store at {} ({remedy})", self.flag))
+        let remedy = "check that it runs, and the client URL and credentials that you gave";
+        connected.map_err(|error| anyhow!("cannot use the store at {}: {error}; {remedy}", self.flag))
     }
 
     fn remote(&self) -> Result<RemoteOptions> {

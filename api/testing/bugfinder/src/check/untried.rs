@@ -69,7 +69,7 @@ pub(super) fn of_runs(report: &Report) -> Vec<String> {
     if report.runs.len() < report.planned_runs {
         let rest = report.planned_runs - report.runs.len();
         let planned = report.planned_runs;
-        sentences.push(format!("{rest} of {planned} planned runs: the check has ended before they were complete."));
+        sentences.push(format!("{rest} of {planned} planned runs: the check ended before they were complete."));
     }
     sentences
         .extend(missed.map(|run| format!("{}: the run did not reach this fault, or could not be judged.", run.name)));

@@ -87,7 +87,7 @@ impl Report {
     pub(super) fn verdict(&self) -> String {
         let mut verdict = match (self.failures.len(), self.count(Outcome::Failed)) {
             _ if !self.has_evidence() => "Nothing was checked".to_owned(),
-            (0, 0) if self.interrupted => "Interrupted before any failure".to_owned(),
+            (0, 0) if self.interrupted => "No failure so far".to_owned(),
             (0, 0) => "No failures".to_owned(),
             (0, runs) => counted(runs, "failed run"),
             (failures, _) => counted(failures, "failure"),
@@ -100,7 +100,7 @@ impl Report {
         for (outcome, words) in open.into_iter().filter(|(outcome, _)| self.count(*outcome) > 0) {
             verdict += &format!(", {} {words}", counted(self.count(outcome), "run"));
         }
-        verdict
+        if self.interrupted { format!("Interrupted. {verdict}") } else { verdict }
     }
 
     pub(super) fn extent(&self) -> String {

@@ -143,7 +143,7 @@ fn an_interrupted_check_does_not_pass() {
     assert!(report.has_passed() && report.text(false).contains("No failures ("));
 
     report.interrupted = true;
-    assert!(!report.has_passed() && report.text(false).contains("Interrupted before any failure ("));
+    assert!(!report.has_passed() && report.text(false).contains("Interrupted. No failure so far ("));
 }
 
 #[test]

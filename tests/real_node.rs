@@ -261,7 +261,8 @@ fn a_machine_joins_and_leaves() {
     images.iter().for_each(|archive| std::fs::remove_file(archive).expect("an archive"));
     let mut node = join();
     assert!(node.output().contains("0.tar: no such file"), "{}", node.output());
-    let overrides = r#"--overrides={"spec": {"nodeName": "worker"}}"#;
+    // The kubelet admits only critical pods if the machine's disk is nearly full.
+    let overrides = r#"--overrides={"spec": {"nodeName": "worker", "priorityClassName": "system-node-critical"}}"#;
     machine.kubectl(&["run", "later", "--restart=Never", "--image", IMAGE, overrides, "--", "true"]);
     machine.until(&kubectl, &["get", "pod", "later"], "Completed");
     // Containers run on without the node's programs, and end when the machine leaves.

@@ -24,6 +24,15 @@ fn client(group: &Group, at: usize) -> LeaseClient<Channel> {
     LeaseClient::new(endpoint.connect_lazy())
 }
 
+/// Grants the leases from 1 to `count` together. On a busy disk, one sync for each could outlast the first ones.
+async fn grant(client: &LeaseClient<Channel>, count: i64) {
+    let grants = stream::iter(1..=count).map(|id| {
+        let mut client = client.clone();
+        async move { client.lease_grant(LeaseGrantRequest { id, ttl: TTL }).await.expect("a lease") }
+    });
+    grants.buffer_unordered(500).count().await;
+}
+
 /// Renews all leases over one stream. Returns the number of expired ones.
 async fn renew(client: &mut LeaseClient<Channel>, ids: std::ops::RangeInclusive<i64>) -> usize {
     let requests = stream::iter(ids.clone().map(|id| LeaseKeepAliveRequest { id }));
@@ -45,12 +54,8 @@ async fn thousands_of_leases_stay_alive_over_one_stream() {
     let mut group = Group::new(&THREE, None);
     group.start_all();
     let mut clients = [0, 1, 2].map(|at| client(&group, at));
-    let grants = stream::iter(1..=LEASES).map(|id| {
-        let mut client = clients[0].clone();
-        async move { client.lease_grant(LeaseGrantRequest { id, ttl: TTL }).await.expect("a lease") }
-    });
     let start = Instant::now();
-    grants.buffer_unordered(500).count().await;
+    grant(&clients[0], LEASES).await;
     let mut turns = 0;
     while start.elapsed() < Duration::from_secs(2 * TTL as u64) {
         for client in &mut clients {
@@ -68,9 +73,8 @@ async fn leases_have_their_full_time_after_all_members_stood_still() {
     let mut group = Group::new(&THREE, None);
     group.start_all();
     let mut client = client(&group, 1);
-    for id in 1..=100 {
-        client.lease_grant(LeaseGrantRequest { id, ttl: TTL }).await.expect("a lease");
-    }
+    grant(&client, 100).await;
+    assert_eq!(renew(&mut client, 1..=100).await, 0, "leases that have expired before the pause");
     (0..3).for_each(|at| group.signal(at, libc::SIGSTOP));
     poll::pause(Duration::from_secs(TTL as u64 + 2)).await;
     (0..3).for_each(|at| group.signal(at, libc::SIGCONT));

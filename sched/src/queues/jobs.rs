@@ -114,6 +114,8 @@ pub struct Member {
     pub(super) outlasted: u32,
     /// The current pass has placed the pod, and can still take that back.
     pub(super) is_starting: bool,
+    /// The pod runs as far as its queue is concerned, but its binding can still fail. It exposes no bound pod.
+    pub is_binding: bool,
     /// The pod terminates because of a scheduler.
     pub is_evicted: bool,
     /// What its eviction has taken from the budget for lost work.
@@ -148,6 +150,7 @@ impl Member {
             lender: None,
             outlasted: 0,
             is_starting: false,
+            is_binding: false,
             is_evicted: false,
             charge: 0,
             is_overdue: false,
@@ -308,6 +311,9 @@ impl Jobs {
             }
             if member.is_starting {
                 usage.starting += amounts;
+            }
+            if member.is_binding && matches!(member.stage, Stage::Running(_)) {
+                usage.binding += amounts;
             }
             if !job.spec.is_preemptible && matches!(member.stage, Stage::Nominated(_) | Stage::Running(_)) {
                 usage.non_preemptible += amounts;

@@ -19,6 +19,7 @@ pub(super) fn victim_priorities(jobs: &Jobs) -> FxHashMap<PodId, i32> {
     let tree = &jobs.tree;
     let mut priorities = FxHashMap::default();
     let mut exposed = vec![Amounts::default(); tree.queues.len()];
+    let mut exposed_bound = exposed.clone();
     let mut seen = FxHashSet::default();
     for queue in tree.order.iter().copied() {
         let mut members: Vec<_> = jobs.running_in(queue).filter(|member| seen.insert(member.job)).collect();
@@ -26,15 +27,21 @@ pub(super) fn victim_priorities(jobs: &Jobs) -> FxHashMap<PodId, i32> {
         for job in members.into_iter().map(|member| &jobs.jobs[&member.job]) {
             for pods in job.roster.stops() {
                 let request = pods.iter().fold(Amounts::default(), |sum, id| sum + jobs.members[id].request);
+                let is_bound = pods.iter().any(|id| !jobs.members[id].is_binding);
                 let has_borrowed = |id: usize| {
                     let level = &tree.queues[id];
-                    let borrowed = level.usage.running - exposed[id] - level.spec.quota;
+                    let mut borrowed = level.usage.running - exposed[id] - level.spec.quota;
+                    if is_bound {
+                        let bound = level.usage.running - level.usage.binding;
+                        borrowed = borrowed.capped_at(bound - exposed_bound[id] - level.spec.quota);
+                    }
                     request.leading().resources().any(|resource| borrowed.0[resource] > 0)
                 };
                 let is_free = request == Amounts::default();
                 let is_exposed = job.spec.is_preemptible && (is_free || tree.path(queue).all(has_borrowed));
                 if is_exposed {
                     tree.path(queue).for_each(|id| exposed[id] += request);
+                    tree.path(queue).filter(|_| is_bound).for_each(|id| exposed_bound[id] += request);
                 }
                 let priority = if is_exposed { job.spec.priority } else { PROTECTED };
                 priorities.extend(pods.into_iter().map(|id| (id, priority)));

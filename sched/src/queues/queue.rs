@@ -49,6 +49,8 @@ pub struct Usage {
     pub non_preemptible: Amounts,
     /// The part of `running` that the current pass has placed.
     pub(super) starting: Amounts,
+    /// The part of `running` that earlier passes have placed, and whose bindings can still fail.
+    pub(super) binding: Amounts,
 }
 
 impl Usage {
@@ -63,6 +65,7 @@ impl Usage {
         self.running += other.running;
         self.terminating += other.terminating;
         self.non_preemptible += other.non_preemptible;
+        self.binding += other.binding;
     }
 }
 

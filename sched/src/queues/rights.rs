@@ -129,7 +129,7 @@ impl Rights {
         // Pods that may still not start expose no running pod.
         let uncertain = |level: &Queue| match victim.is_starting {
             true => Amounts::default(),
-            false => -(level.usage.starting + level.usage.nominated),
+            false => -(victim.uncertain(&level.usage) + level.usage.nominated),
         };
         let tier = tree.standing(victim.queue, claimant.queue, victim.request.against(claimant.request), uncertain);
         if victim.is_borrower && tier != Tier::Guaranteed {
@@ -234,11 +234,10 @@ fn has_borrowed(jobs: &Jobs, victim: &Victim, claimant: &Unit, resource: usize) 
     let tree = &jobs.tree;
     let mut used = Amounts::default();
     used.0[resource] = victim.request.0[resource];
-    let certain = |level: &Queue| if victim.is_starting { Amounts::default() } else { -level.usage.starting };
+    let uncertain = |level: &Queue| -(victim.uncertain(&level.usage) + level.usage.nominated);
     let has_quota = |id: usize| tree.queues[id].spec.quota.0[resource] > 0;
     used.0[resource] > 0
-        && tree.standing(victim.queue, claimant.queue, used, |level| certain(level) - level.usage.nominated)
-            != Tier::Guaranteed
+        && tree.standing(victim.queue, claimant.queue, used, uncertain) != Tier::Guaranteed
         && tree.branch(claimant.queue, victim.queue).any(has_quota)
         && tree.tier_against(claimant.queue, victim.queue, claimant.request) == Tier::Guaranteed
 }

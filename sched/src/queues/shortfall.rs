@@ -23,7 +23,7 @@ pub(super) fn shortfall(jobs: &Jobs, victim: &Victim, claimant: &Unit) -> Option
     let of_level = |id: usize| {
         let level = &jobs.tree.queues[id];
         let mut excess = Amounts::default();
-        level.judged(request).for_each(|at| excess.0[at] = borrowed(level).0[at]);
+        level.judged(request).for_each(|at| excess.0[at] = borrowed(level, victim).0[at]);
         let falls_short = excess.resources().any(|at| request.0[at] > excess.0[at]);
         falls_short.then(|| match borrowed_by_juniors(jobs, victim, id, excess).covers(excess) {
             true => Shortfall::WithinQuota,
@@ -34,8 +34,8 @@ pub(super) fn shortfall(jobs: &Jobs, victim: &Victim, claimant: &Unit) -> Option
 }
 
 /// Pods that may still not start do not count.
-fn borrowed(queue: &Queue) -> Amounts {
-    let excess = queue.usage.running - queue.usage.starting - queue.guarantee;
+fn borrowed(queue: &Queue, victim: &Victim) -> Amounts {
+    let excess = queue.usage.running - victim.uncertain(&queue.usage) - queue.guarantee;
     Amounts(RESOURCES.map(|at| excess.0[at].max(0)))
 }
 
@@ -43,7 +43,7 @@ fn borrowed(queue: &Queue) -> Amounts {
 /// no juniors, so each queue that borrows has a victim that is not within the quota.
 fn borrowed_by_juniors(jobs: &Jobs, victim: &Victim, queue: usize, wanted: Amounts) -> Amounts {
     let level = &jobs.tree.queues[queue];
-    let wanted = wanted.capped_at(borrowed(level));
+    let wanted = wanted.capped_at(borrowed(level, victim));
     let mut found = Amounts::default();
     for child in &level.children {
         if found.covers(wanted) {
@@ -68,7 +68,8 @@ fn borrowed_by_juniors(jobs: &Jobs, victim: &Victim, queue: usize, wanted: Amoun
         }
         let other = &jobs.members[id];
         let can_go = jobs.jobs[&other.job].spec.is_preemptible && !other.resists_eviction;
-        if other.job == victim.job || other.is_lifted || other.is_starting || !can_go {
+        let is_uncertain = other.is_starting || other.is_binding && !victim.is_binding;
+        if other.job == victim.job || other.is_lifted || is_uncertain || !can_go {
             continue;
         }
         if *other_priority < priority || (start_of(other), other.job) > (victim.started, victim.job) {

@@ -113,7 +113,7 @@ impl Queues {
         if let Some(known) = self.member(id) {
             let stage = if matches!(known.stage, Stage::Nominated(_)) { Stage::Waiting } else { known.stage };
             let terms = |one: &Member| (one.request, one.deadline, one.role, one.created);
-            let victim = |one: &Member| (one.is_replaceable, one.resists_eviction, one.grace_end);
+            let victim = |one: &Member| (one.is_replaceable, one.resists_eviction, one.grace_end, one.is_binding);
             let is_same_victim = victim(known) == victim(&member) && known.stakes == member.stakes;
             let is_same =
                 stage == member.stage && terms(known) == terms(&member) && (stage == Stage::Waiting || is_same_victim);
@@ -137,6 +137,13 @@ impl Queues {
         }
         self.jobs.insert(member);
         self.has_changed = true;
+    }
+
+    /// Sets [`Member::is_binding`] for a pod that has just started. A later [`Queues::set_pod`] ends that.
+    pub fn begin_binding(&mut self, id: PodId) {
+        if self.member(id).is_some() {
+            self.jobs.update(id, |member| member.is_binding = true);
+        }
     }
 
     /// Continues the nominations of a job that an earlier process has made, as far as its limits allow. `node_of`

@@ -7,7 +7,7 @@ use crate::pods::template::PodId;
 use crate::queues::amounts::Amounts;
 use crate::queues::harm::Harm;
 use crate::queues::jobs::{JobId, Jobs, Member, Unit};
-use crate::queues::queue::{Queue, Tier};
+use crate::queues::queue::{Queue, Tier, Usage};
 
 /// Milliseconds of running time that count as one step of lost work. Among younger pods the youngest goes first.
 const LOSS_STEP: u64 = 600_000;
@@ -44,6 +44,8 @@ pub(super) struct Victim {
     pub is_gang: bool,
     /// The current pass has placed the pods, so that no work is lost.
     pub is_starting: bool,
+    /// No pod is bound yet.
+    pub is_binding: bool,
     /// The pods run in the reservation of the claimant.
     pub is_borrower: bool,
     /// Each pod gets a replacement that can start, and has no claims: a trial cannot tell where new claims would fit.
@@ -58,6 +60,15 @@ impl Victim {
     /// Whether the pods do not come back.
     pub fn is_ended(&self) -> bool {
         self.is_bare || self.harm.fails_owner
+    }
+
+    /// Returns the part of a queue's running pods that is less certain to start than these, and cannot expose them.
+    pub fn uncertain(&self, usage: &Usage) -> Amounts {
+        match (self.is_starting, self.is_binding) {
+            (true, _) => Amounts::default(),
+            (false, true) => usage.starting,
+            (false, false) => usage.starting + usage.binding,
+        }
     }
 
     /// A move is never necessary, so it must do no harm.
@@ -102,6 +113,7 @@ impl Victim {
             is_surplus: remaining.take(pods.len() + 1).count() > pods.len(),
             is_gang: pods.len() * copies > 1,
             is_starting: members().all(|one| one.is_starting),
+            is_binding: running().all(|one| one.is_binding),
             is_replaced: members().all(|one| !one.pod.class.template.has_devices() && (can_restart || one.is_starting)),
             is_bare: running().any(|one| !one.is_replaceable),
             resists_eviction: running().any(|one| one.resists_eviction),

@@ -75,6 +75,9 @@ impl Search<'_> {
             if member.is_starting {
                 self.jobs.tree.charge(job.queue, |usage| usage.starting += change);
             }
+            if member.is_binding {
+                self.jobs.tree.charge(job.queue, |usage| usage.binding += change);
+            }
             self.jobs.charge(job.queue, change, job.spec.is_preemptible);
         }
     }

@@ -32,6 +32,7 @@ impl Model {
             }
             is_counted |= self.cluster.is_counted(&pod.class);
             self.reports.remove(&id);
+            self.queues.core.begin_binding(id);
             batch.bindings.extend(self.bind(&pod, node));
         }
         if is_counted {

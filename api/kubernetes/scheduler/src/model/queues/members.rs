@@ -214,6 +214,7 @@ impl Model {
         let group_created = group.and_then(|object| object.meta().creation_timestamp.as_deref());
         member.created = group_created.map_or_else(|| view.created(), millis);
         member.stage = stage;
+        member.is_binding = matches!(stage, Stage::Running(_)) && view.node_name.is_empty();
         self.describe_victim(&mut member, view);
         member.role = role_of(view, spec.gang.as_deref());
         // The clock of a node can be ahead.

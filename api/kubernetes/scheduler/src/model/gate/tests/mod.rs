@@ -59,6 +59,9 @@ struct World {
     refused: BTreeSet<&'static str>,
     unbindable: BTreeSet<&'static str>,
     undeletable: BTreeSet<&'static str>,
+    /// The bindings of these pods get no answer, and are collected.
+    slow: BTreeSet<&'static str>,
+    unanswered: Vec<PodBinding>,
     /// With 0, an evicted pod is gone at once. Otherwise it stays.
     grace_seconds: u64,
     evicted: Vec<String>,
@@ -90,6 +93,8 @@ impl World {
             refused: BTreeSet::new(),
             unbindable: BTreeSet::new(),
             undeletable: BTreeSet::new(),
+            slow: BTreeSet::new(),
+            unanswered: Vec::new(),
             grace_seconds: 0,
             evicted: Vec::new(),
             pod_writes: Vec::new(),
@@ -179,6 +184,9 @@ impl World {
 
     fn bind(&mut self, binding: PodBinding) {
         let name = binding.view.meta().name.clone();
+        if self.slow.contains(&*name) {
+            return self.unanswered.push(binding);
+        }
         if self.refused.contains(&*name) || self.unbindable.contains(&*name) {
             let now = self.now();
             self.model.binding_ended(binding, BindingResult::Refused("denied".into()), now, now);

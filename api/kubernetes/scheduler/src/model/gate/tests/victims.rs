@@ -181,3 +181,40 @@ fn a_job_that_would_fail_is_no_backfill() {
         assert_eq!(world.run(2), expected);
     }
 }
+
+/// The queue `b` runs its quota on one node, and binds a further pod on the other one, where no claimant can fit.
+fn queue_with_unanswered_binding(claimant_queue: &str) -> World {
+    let mut world = World::new(2);
+    world.pod("within", "b", 8, "n0", owned_by("apps/v1", "ReplicaSet", "set"));
+    world.pod("fixed", "", 4, "n1", json!({"spec": {"priority": 1000}}));
+    world.slow.insert("beyond");
+    world.pod("beyond", "b", 4, "", json!({"spec": {"priority": 50}}));
+    world.run(2);
+    assert_eq!(world.unanswered.len(), 1);
+    world.pod("claimant", claimant_queue, 8, "", json!({"spec": {"priority": 99}}));
+    world
+}
+
+#[test]
+fn a_pod_that_is_never_bound_exposes_no_pod_within_the_quota() {
+    for queue in ["a", ""] {
+        let mut world = queue_with_unanswered_binding(queue);
+        world.refused.insert("beyond");
+        for _ in 0..5 {
+            assert_eq!(world.run(30), "fixed within", "claimant in {queue:?}");
+            world.slow.clear();
+            std::mem::take(&mut world.unanswered).into_iter().for_each(|binding| world.bind(binding));
+            world.slow.insert("beyond");
+        }
+    }
+}
+
+#[test]
+fn a_queue_has_borrowed_once_the_binding_succeeds() {
+    let mut world = queue_with_unanswered_binding("a");
+    assert_eq!(world.run(30), "fixed within");
+    world.slow.clear();
+    let binding = world.unanswered.remove(0);
+    world.bind(binding);
+    assert_eq!(world.run(3), "beyond claimant fixed");
+}

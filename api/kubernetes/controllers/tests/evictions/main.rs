@@ -109,7 +109,12 @@ impl History {
 
     #[track_caller]
     fn check(&self, holds: bool, violation: &str) {
-        assert!(holds, "seed {}: {violation}\n{}", self.seed, self.log.join("\n"));
+        let describe = |(name, pod): (&String, &PodState)| {
+            let PodState { queue, gpus, node, nominated, is_terminating, .. } = pod;
+            format!("{name} in {queue}: {gpus} GPUs, on {node:?}, nominated {nominated:?}, ending: {is_terminating}\n")
+        };
+        let pods = || self.pods.iter().filter(|(_, pod)| pod.gpus > 0).map(describe).collect::<String>();
+        assert!(holds, "seed {}: {violation}\n{}\n\n{}", self.seed, self.log.join("\n"), pods());
     }
 
     fn name(&mut self, prefix: &str) -> String {
@@ -445,10 +450,12 @@ async fn a_job_without_retries_survives_reclaim_and_its_claimant_survives_a_rest
 #[ignore = "slow; `make test-long` runs it"]
 async fn evictions_keep_their_invariants_in_many_generated_histories() {
     const AT_ONCE: usize = 6;
-    let count: u64 = std::env::var("KELSON_TEST_SEEDS").ok().and_then(|count| count.parse().ok()).unwrap_or(48);
+    let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
+    let count = number("KELSON_TEST_SEEDS").unwrap_or(48);
+    let seeds = number("KELSON_TEST_SEED").map_or(0..count, |first| first..first + count);
     let mut evictions = 0;
-    for first in (0..count).step_by(AT_ONCE) {
-        evictions += play((first..count).take(AT_ONCE)).await;
+    for first in seeds.clone().step_by(AT_ONCE) {
+        evictions += play((first..seeds.end).take(AT_ONCE)).await;
     }
     println!("{evictions} evictions in {count} histories");
     assert!(evictions > 0);

@@ -9,16 +9,24 @@ use kelson_wire::kube::{ApiError, Client};
 
 use crate::binder;
 use crate::binding::{Eviction, EvictionCause, PodBinding};
+use crate::gate::held::PlanId;
 use crate::retry::error_message;
 
 /// Most requests of one check in flight.
 const MAX_REQUESTS: usize = 16;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bindings, and the evictions that make room for them. Without evictions it tests a refused pod again.
+#[derive(Clone, Copy, Debug)]
+pub enum Subject {
+    Plan(PlanId),
+    /// The pod is tested again, without evictions.
+    Refused(PodId),
+}
+
+/// Bindings, and the evictions that make room for them.
 #[derive(Debug)]
 pub struct Check {
-    pub claimant: PodId,
+    pub subject: Subject,
     pub bindings: Vec<PodBinding>,
     pub evictions: Vec<Eviction>,
 }

@@ -7,8 +7,10 @@
 //! 3. An eviction that nothing forces, such as a move or that of a stale gang, neither fails a Job nor breaks a
 //!    disruption budget, and does not take the head of a Ray cluster.
 //! 4. A Job does not fail for giving back what it has borrowed, unless its own failure policy says so.
+//! 5. A queue evicts no pod on the strength of other evictions that their dry runs can still call off.
 
 pub mod check;
+pub mod held;
 pub mod owners;
 pub mod writes;
 
@@ -18,7 +20,7 @@ use std::sync::Arc;
 use kelson_sched::PodId;
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use crate::binding::Eviction;
+use crate::gate::held::HeldEvictions;
 use crate::gate::owners::JobProgress;
 use crate::gate::writes::PodWrite;
 
@@ -74,8 +76,7 @@ pub struct JobRecord {
 pub struct Gate {
     /// The caller carries out checks. Otherwise every binding and deletion is taken to be possible.
     pub is_checking: bool,
-    /// Evictions that wait for a check, by their claimant.
-    pub held: BTreeMap<PodId, Vec<Eviction>>,
+    pub held: HeldEvictions,
     /// Refused pods whose next dry run is due.
     pub rechecks: BTreeSet<PodId>,
     /// Unbound pods for which others have been evicted.

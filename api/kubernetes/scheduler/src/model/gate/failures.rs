@@ -6,7 +6,7 @@ use kelson_sched::PodId;
 use kelson_wire::kube::Keyed;
 
 use crate::binding::{PREEMPTED_IN_MEMORY, PodBinding};
-use crate::gate::check::Check;
+use crate::gate::check::{Check, Subject};
 use crate::gate::{PAUSED, Timer};
 use crate::model::Model;
 use crate::view::PodView;
@@ -87,7 +87,13 @@ impl Model {
             };
             let is_testable = now < since + MAX_REFUSAL && !self.has_extender(id, |extender| extender.bind.is_some());
             match self.cluster.node(node).filter(|_| is_testable).and_then(|node| self.binding(id, node)) {
-                Some(binding) => return Some(Check { claimant: id, bindings: vec![binding], evictions: Vec::new() }),
+                Some(binding) => {
+                    return Some(Check {
+                        subject: Subject::Refused(id),
+                        bindings: vec![binding],
+                        evictions: Vec::new(),
+                    });
+                }
                 None => self.recheck_ended(id, true, now),
             }
         }

@@ -12,7 +12,8 @@ use kelson_sched::{ClusterEvents, NodeId, PodId};
 use kelson_wire::kube::Keyed;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY};
-use crate::gate::check::{Check, Objection};
+use crate::gate::check::{Check, Objection, Subject};
+use crate::gate::held::PlanId;
 use crate::gate::writes::PodWrite;
 use crate::model::{Model, PodStage};
 use crate::view::PodView;
@@ -38,7 +39,7 @@ impl Model {
         let has_claimant =
             !matches!(cause, EvictionCause::PartialGang | EvictionCause::LostGpu | EvictionCause::Resize);
         if has_claimant && self.gate.is_checking {
-            self.gate.held.entry(preemptor).or_default().extend(evictions);
+            self.hold_evictions(preemptor, evictions, cause);
         } else {
             self.release_evictions(preemptor, evictions, now);
         }
@@ -113,6 +114,31 @@ impl Model {
         true
     }
 
+    /// Keeps evictions until their check, and notes whether they count on others that are kept.
+    fn hold_evictions(&mut self, claimant: PodId, evictions: Vec<Eviction>, cause: EvictionCause) {
+        let core = &self.queues.core;
+        let path = |queue: &str| Vec::from_iter(self.queues.path(queue).map(|level| level.name.clone()));
+        let job = core.member(claimant).and_then(|member| core.spec(member.job));
+        let own = job.map(|job| path(&job.queue)).unwrap_or_default();
+        let held = &self.gate.held;
+        // A moved pod may be meant for any node.
+        let is_dependent = job.is_some()
+            && !held.is_empty()
+            && (cause == EvictionCause::Consolidation
+                || own.iter().any(|queue| held.relieved_queues.contains(queue))
+                || self.nominees(claimant).iter().any(|(_, node)| held.freed_nodes.contains(node)));
+
+        let mut relieved = Vec::new();
+        for queue in evictions.iter().filter_map(|eviction| eviction.queue.as_ref()) {
+            // The claimant takes the victim's place in the ancestors that they share.
+            relieved.extend(path(queue).into_iter().filter(|level| level == queue || !own.contains(level)));
+        }
+        let held = &mut self.gate.held;
+        held.relieved_queues.extend(relieved);
+        held.freed_nodes.extend(evictions.iter().filter_map(|eviction| self.cluster.placed(eviction.id)));
+        held.hold(claimant, evictions, is_dependent);
+    }
+
     /// Lets evictions go out.
     fn release_evictions(&mut self, preemptor: PodId, evictions: Vec<Eviction>, now: u64) {
         if evictions.iter().any(|eviction| eviction.cause == EvictionCause::PartialGang) {
@@ -128,9 +154,22 @@ impl Model {
         self.evictions.extend(evictions);
     }
 
-    /// Lets the victims of evictions that were held run on.
-    fn recall_evictions(&mut self, evictions: Vec<Eviction>, now: u64) {
-        evictions.into_iter().for_each(|eviction| self.abandon_eviction(eviction.id, now));
+    /// Releases the evictions of a plan whose checks have passed, unless its claimant no longer waits for them.
+    fn release_plan(&mut self, plan: PlanId, mut evictions: Vec<Eviction>, now: u64) {
+        if self.nominees(plan.claimant).is_empty() {
+            return self.recall_plan(plan, now);
+        }
+        self.gate.held.remove(plan);
+        evictions.retain(|eviction| self.evicting.get(&eviction.id) == Some(&plan.claimant));
+        self.release_evictions(plan.claimant, evictions, now);
+    }
+
+    /// Lets the victims of a plan run on, and those of the plans that may count on it.
+    fn recall_plan(&mut self, plan: PlanId, now: u64) {
+        for (claimant, mut victims) in self.gate.held.drop_with_dependents(plan) {
+            victims.retain(|victim| self.evicting.get(victim) == Some(&claimant));
+            victims.into_iter().for_each(|victim| self.abandon_eviction(victim, now));
+        }
         // Another preemptor may have counted on the same victims.
         self.wake_pods("AssignedPodDelete", ClusterEvents::POD_REMOVED, now);
     }
@@ -160,37 +199,51 @@ impl Model {
 
     /// Returns the next check, which the caller passes to [`Model::check_ended`].
     pub fn next_check(&mut self, now: u64) -> Option<Check> {
-        while let Some((claimant, evictions)) = self.gate.held.pop_first() {
-            let mut nominees = self.nominees(claimant);
+        while let Some((plan, evictions)) = self.gate.held.next_to_check() {
+            let mut nominees = self.nominees(plan.claimant);
             if nominees.is_empty() {
-                self.recall_evictions(evictions, now);
+                self.recall_plan(plan, now);
+                self.release_dependent_plans(now);
                 continue;
             }
             nominees.retain(|(id, _)| !self.has_extender(*id, |extender| extender.bind.is_some()));
             let bindings = nominees.into_iter().filter_map(|(id, node)| self.binding(id, node)).collect();
-            return Some(Check { claimant, bindings, evictions });
+            return Some(Check { subject: Subject::Plan(plan), bindings, evictions });
         }
         self.next_recheck(now)
     }
 
     /// Releases or recalls the evictions of a check.
     pub fn check_ended(&mut self, check: Check, outcome: Result<(), Objection>, now: u64) {
-        let Check { claimant, bindings, mut evictions } = check;
-        if evictions.is_empty() {
-            return self.recheck_ended(claimant, outcome.is_ok(), now);
-        }
-        evictions.retain(|eviction| self.evicting.get(&eviction.id) == Some(&claimant));
+        let Check { subject, bindings, evictions } = check;
+        let plan = match subject {
+            Subject::Plan(plan) => plan,
+            Subject::Refused(id) => return self.recheck_ended(id, outcome.is_ok(), now),
+        };
         match outcome {
-            Ok(()) if !self.nominees(claimant).is_empty() => return self.release_evictions(claimant, evictions, now),
-            Ok(()) => {}
-            Err(Objection::Binding(at, why)) => self.note_refusal(&bindings[at], &why, now),
+            Ok(()) => {
+                if let Some(evictions) = self.gate.held.pass(plan, evictions) {
+                    self.release_plan(plan, evictions, now);
+                }
+            }
+            Err(Objection::Binding(at, why)) => {
+                self.note_refusal(&bindings[at], &why, now);
+                self.recall_plan(plan, now);
+            }
             Err(Objection::Deletion(victim, error)) => {
                 let pod = self.pods.get(&victim).map(|tracked| tracked.view.meta().key());
                 tracing::warn!(%error, pod, "the pod cannot be deleted, so queues choose other victims");
                 self.spare(victim, now);
+                self.recall_plan(plan, now);
             }
         }
-        self.recall_evictions(evictions, now);
+        self.release_dependent_plans(now);
+    }
+
+    fn release_dependent_plans(&mut self, now: u64) {
+        while let Some((plan, evictions)) = self.gate.held.next_passed() {
+            self.release_plan(plan, evictions, now);
+        }
     }
 
     /// Returns the next pod to evict. A pod is evicted for one other pod at a time.

@@ -213,3 +213,35 @@ fn a_pause_of_moves_outlasts_a_restart() {
     world.run(30);
     assert_eq!(world.evicted.len(), 2);
 }
+
+/// If the guest left for the first claimant, the guests would be within their share, and could reclaim from `a`.
+fn claimant_that_counts_on_another() -> World {
+    let mut world = World::new(3);
+    world.quota("a", 12, -1);
+    let replica = || owned_by("apps/v1", "ReplicaSet", "set");
+    world.pod("guest", "guests", 6, "n1", replica());
+    for (name, gpus, node) in [("a0", 8, "n0"), ("a1", 2, "n1"), ("a2", 6, "n2"), ("a3", 2, "n2")] {
+        world.pod(name, "a", gpus, node, replica());
+    }
+    world.pod("first", "b", 4, "", json!({}));
+    for name in ["second", "third"] {
+        world.pod(name, "guests", 2, "", json!({}));
+    }
+    world
+}
+
+#[test]
+fn no_pod_is_evicted_on_the_strength_of_an_eviction_that_is_called_off() {
+    let mut world = claimant_that_counts_on_another();
+    world.refused.insert("first");
+    assert_eq!(world.run(100), "a0 a1 a2 a3 guest");
+}
+
+#[test]
+fn an_eviction_that_counts_on_another_follows_it_at_once() {
+    let mut world = claimant_that_counts_on_another();
+    world.run(1);
+    assert!(world.evicted.len() > 1 && world.evicted[0] == "guest", "{:?}", world.evicted);
+    assert!(world.run(10).ends_with("first second third"));
+    assert!(world.model.gate.held.is_empty());
+}

@@ -314,6 +314,7 @@ impl History {
     async fn restart_with_rival(&mut self) {
         let before = self.nominations();
         let Some(nominee) = before.first().map(|(name, _)| self.pods[name].clone()) else { return };
+        let workloads = Vec::from_iter(before.iter().map(|(name, _)| self.pods[name].workload.clone()));
         self.cluster.kill_scheduler().await;
         let name = self.name("rival");
         self.log.push(format!("the scheduler restarts with {name}, and the nominations {before:?}"));
@@ -323,8 +324,13 @@ impl History {
         self.restart_scheduler().await;
         self.settle(QUIET).await;
         let after = self.nominations();
-        let is_kept = |one: &(String, String)| after.contains(one) || self.pods[&one.0].node == one.1;
-        self.check(before.iter().all(is_kept), &format!("a restart with a rival leaves the nominations {after:?}"));
+        let is_kept = |(one, workload): (&(String, String), &String)| match self.pods.get(&one.0) {
+            Some(pod) => after.contains(one) || pod.node == one.1,
+            // The rival may preempt another pod of the nominee's Job, which then fails.
+            None => self.failed_jobs.contains(workload),
+        };
+        let are_kept = before.iter().zip(&workloads).all(is_kept);
+        self.check(are_kept, &format!("a restart with a rival leaves the nominations {after:?}"));
         self.cluster.delete(&Gvr::PODS, &name).await;
     }
 

@@ -28,11 +28,13 @@ pub(super) fn victim_priorities(jobs: &Jobs) -> FxHashMap<PodId, i32> {
             for pods in job.roster.stops() {
                 let request = pods.iter().fold(Amounts::default(), |sum, id| sum + jobs.members[id].request);
                 let is_bound = pods.iter().any(|id| !jobs.members[id].is_binding);
+                let binding = pods.iter().map(|id| &jobs.members[id]).filter(|member| member.is_binding);
+                let binding = binding.fold(Amounts::default(), |sum, member| sum + member.request);
                 let has_borrowed = |id: usize| {
                     let level = &tree.queues[id];
                     let mut borrowed = level.usage.running - exposed[id] - level.spec.quota;
                     if is_bound {
-                        let bound = level.usage.running - level.usage.binding;
+                        let bound = level.usage.running - level.usage.binding + binding;
                         borrowed = borrowed.capped_at(bound - exposed_bound[id] - level.spec.quota);
                     }
                     request.leading().resources().any(|resource| borrowed.0[resource] > 0)
@@ -41,7 +43,7 @@ pub(super) fn victim_priorities(jobs: &Jobs) -> FxHashMap<PodId, i32> {
                 let is_exposed = job.spec.is_preemptible && (is_free || tree.path(queue).all(has_borrowed));
                 if is_exposed {
                     tree.path(queue).for_each(|id| exposed[id] += request);
-                    tree.path(queue).filter(|_| is_bound).for_each(|id| exposed_bound[id] += request);
+                    tree.path(queue).for_each(|id| exposed_bound[id] += request - binding);
                 }
                 let priority = if is_exposed { job.spec.priority } else { PROTECTED };
                 priorities.extend(pods.into_iter().map(|id| (id, priority)));

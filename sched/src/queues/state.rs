@@ -86,6 +86,15 @@ impl Queues {
         }
     }
 
+    /// Notes that victims of a pod's job stay after all, so that the job looks for room again.
+    pub fn review_nominations(&mut self, id: PodId) {
+        let Some(job) = self.member(id).map(|member| member.job) else { return };
+        for nomination in self.claims.nominations.iter_mut().filter(|one| one.unit.job == job) {
+            nomination.is_in_doubt = true;
+            self.has_changed = true;
+        }
+    }
+
     /// Sets what a key of [`Stakes`] tolerates. `None` removes it.
     pub fn set_tolerance(&mut self, key: &Arc<str>, tolerance: Option<Tolerance>) {
         let before = match tolerance {

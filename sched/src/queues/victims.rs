@@ -46,6 +46,8 @@ pub(super) struct Victim {
     pub is_starting: bool,
     /// No pod is bound yet.
     pub is_binding: bool,
+    /// The part of `request` whose bindings are under way.
+    binding: Amounts,
     /// The pods run in the reservation of the claimant.
     pub is_borrower: bool,
     /// Each pod gets a replacement that can start, and has no claims: a trial cannot tell where new claims would fit.
@@ -67,7 +69,7 @@ impl Victim {
         match (self.is_starting, self.is_binding) {
             (true, _) => Amounts::default(),
             (false, true) => usage.starting,
-            (false, false) => usage.starting + usage.binding,
+            (false, false) => usage.starting + usage.binding - self.binding,
         }
     }
 
@@ -114,6 +116,7 @@ impl Victim {
             is_gang: pods.len() * copies > 1,
             is_starting: members().all(|one| one.is_starting),
             is_binding: running().all(|one| one.is_binding),
+            binding: members().filter(|one| one.is_binding).fold(Amounts::default(), |sum, one| sum + one.request),
             is_replaced: members().all(|one| !one.pod.class.template.has_devices() && (can_restart || one.is_starting)),
             is_bare: running().any(|one| !one.is_replaceable),
             resists_eviction: running().any(|one| one.resists_eviction),

@@ -25,7 +25,7 @@ pub(in crate::queues) struct Nomination {
     pub unit: Unit,
     pub nodes: Vec<NodeId>,
     since: u64,
-    /// One of the nodes has changed, and may never take its pod.
+    /// One of the nodes has changed or keeps a victim, and may never take its pod.
     pub is_in_doubt: bool,
 }
 

@@ -323,6 +323,10 @@ impl Model {
             if before.is_some_and(|before| before != node || has_new_template) {
                 events |= ClusterEvents::POD_REMOVED;
             }
+            let was_binding = self.queues.core.member(id).is_some_and(|member| member.is_binding);
+            if was_binding && std::mem::take(&mut self.queues.has_outside_preemptor) {
+                events |= ClusterEvents::POD_REMOVED;
+            }
             if before != Some(node) || view.meta().is_terminating() {
                 let class = self.cluster.class_of_pod(id, &template);
                 events |=

@@ -141,6 +141,7 @@ impl Model {
     pub(super) fn update_disrupted_pods(&mut self) {
         if self.queues.is_enabled {
             self.queues.core.protect_guarantees(&mut self.cluster);
+            self.queues.has_outside_preemptor = true;
         }
         if !std::mem::take(&mut self.has_changed_budget) {
             return;

@@ -43,6 +43,8 @@ pub struct QueueState {
     /// The nodes that the API shows, or is about to show, for nominated pods.
     pub shown_nominations: BTreeMap<PodId, Arc<str>>,
     pub partial_gangs: BTreeSet<PodId>,
+    /// A pod outside of queues has looked for victims since a pod of a queue was last bound, which can expose others.
+    pub has_outside_preemptor: bool,
 
     /// Pools and allocatable amounts of the nodes that take pods.
     pub nodes: FxHashMap<Arc<str>, (Pool, Amounts)>,

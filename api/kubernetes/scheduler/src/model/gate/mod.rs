@@ -7,13 +7,13 @@ mod tests;
 
 use std::sync::Arc;
 
-use kelson_sched::queues::Stage;
+use kelson_sched::queues::{Amounts, Stage};
 use kelson_sched::{ClusterEvents, NodeId, PodId};
 use kelson_wire::kube::Keyed;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY};
 use crate::gate::check::{Check, Objection, Subject};
-use crate::gate::held::PlanId;
+use crate::gate::held::{PlanId, Room};
 use crate::gate::writes::PodWrite;
 use crate::model::{Model, PodStage};
 use crate::view::PodView;
@@ -114,29 +114,34 @@ impl Model {
         true
     }
 
-    /// Keeps evictions until their check, and notes whether they count on others that are kept.
+    /// Keeps evictions until their check, with what they free and what their claimant counts on.
     fn hold_evictions(&mut self, claimant: PodId, evictions: Vec<Eviction>, cause: EvictionCause) {
         let core = &self.queues.core;
-        let path = |queue: &str| Vec::from_iter(self.queues.path(queue).map(|level| level.name.clone()));
-        let job = core.member(claimant).and_then(|member| core.spec(member.job));
-        let own = job.map(|job| path(&job.queue)).unwrap_or_default();
-        let held = &self.gate.held;
-        // A moved pod may be meant for any node.
-        let is_dependent = job.is_some()
-            && !held.is_empty()
-            && (cause == EvictionCause::Consolidation
-                || own.iter().any(|queue| held.relieved_queues.contains(queue))
-                || self.nominees(claimant).iter().any(|(_, node)| held.freed_nodes.contains(node)));
+        let request_of = |sum: Amounts, id: PodId| sum + core.member(id).map_or(Amounts::default(), |pod| pod.request);
+        let shares = |queue: &str| Vec::from_iter(self.queues.path(queue).map(|level| Room::Share(level.name.clone())));
+        let request = evictions.iter().map(|eviction| eviction.id).fold(Amounts::default(), request_of);
 
-        let mut relieved = Vec::new();
-        for queue in evictions.iter().filter_map(|eviction| eviction.queue.as_ref()) {
-            // The claimant takes the victim's place in the ancestors that they share.
-            relieved.extend(path(queue).into_iter().filter(|level| level == queue || !own.contains(level)));
+        // Preemption outside of queues waits for no other plan, as in kube-scheduler.
+        let mut needs = Vec::new();
+        let mut refilled = Vec::new();
+        if let Some(job) = core.member(claimant).and_then(|member| core.spec(member.job)) {
+            let nominees = self.nominees(claimant);
+            needs = shares(&job.queue);
+            let claimed = nominees.iter().map(|(id, _)| *id).fold(Amounts::default(), request_of);
+            let left = request + self.gate.held.requested(claimant) - claimed;
+            if left.0.iter().all(|amount| *amount <= 0) {
+                refilled.clone_from(&needs);
+            }
+            needs.extend(nominees.into_iter().map(|(_, node)| Room::Node(node)));
+            needs.extend((cause == EvictionCause::Consolidation).then_some(Room::Anywhere));
         }
-        let held = &mut self.gate.held;
-        held.relieved_queues.extend(relieved);
-        held.freed_nodes.extend(evictions.iter().filter_map(|eviction| self.cluster.placed(eviction.id)));
-        held.hold(claimant, evictions, is_dependent);
+
+        let mut frees = vec![Room::Anywhere];
+        for eviction in &evictions {
+            frees.extend(self.cluster.placed(eviction.id).map(Room::Node));
+            frees.extend(eviction.queue.iter().flat_map(|queue| shares(queue)).filter(|one| !refilled.contains(one)));
+        }
+        self.gate.held.hold(claimant, evictions, request, &needs, &frees);
     }
 
     /// Lets evictions go out.
@@ -169,6 +174,7 @@ impl Model {
         for (claimant, mut victims) in self.gate.held.drop_with_dependents(plan) {
             victims.retain(|victim| self.evicting.get(victim) == Some(&claimant));
             victims.into_iter().for_each(|victim| self.abandon_eviction(victim, now));
+            self.queues.core.review_nominations(claimant);
         }
         // Another preemptor may have counted on the same victims.
         self.wake_pods("AssignedPodDelete", ClusterEvents::POD_REMOVED, now);
@@ -203,7 +209,7 @@ impl Model {
             let mut nominees = self.nominees(plan.claimant);
             if nominees.is_empty() {
                 self.recall_plan(plan, now);
-                self.release_dependent_plans(now);
+                self.release_ready_plans(now);
                 continue;
             }
             nominees.retain(|(id, _)| !self.has_extender(*id, |extender| extender.bind.is_some()));
@@ -221,11 +227,7 @@ impl Model {
             Subject::Refused(id) => return self.recheck_ended(id, outcome.is_ok(), now),
         };
         match outcome {
-            Ok(()) => {
-                if let Some(evictions) = self.gate.held.pass(plan, evictions) {
-                    self.release_plan(plan, evictions, now);
-                }
-            }
+            Ok(()) => self.gate.held.pass(plan, evictions),
             Err(Objection::Binding(at, why)) => {
                 self.note_refusal(&bindings[at], &why, now);
                 self.recall_plan(plan, now);
@@ -237,11 +239,11 @@ impl Model {
                 self.recall_plan(plan, now);
             }
         }
-        self.release_dependent_plans(now);
+        self.release_ready_plans(now);
     }
 
-    fn release_dependent_plans(&mut self, now: u64) {
-        while let Some((plan, evictions)) = self.gate.held.next_passed() {
+    fn release_ready_plans(&mut self, now: u64) {
+        while let Some((plan, evictions)) = self.gate.held.next_ready() {
             self.release_plan(plan, evictions, now);
         }
     }

@@ -245,3 +245,19 @@ fn an_eviction_that_counts_on_another_follows_it_at_once() {
     assert!(world.run(10).ends_with("first second third"));
     assert!(world.model.gate.held.is_empty());
 }
+
+#[test]
+fn refused_pods_do_not_delay_a_claimant_with_other_victims() {
+    let mut world = World::new(2);
+    for (name, node) in [("g0", "n0"), ("g1", "n0"), ("g2", "n1"), ("g3", "n1")] {
+        world.pod(name, "guests", 4, node, json!({}));
+    }
+    for name in ["r0", "r1", "r2", "r3"] {
+        world.refused.insert(name);
+        world.pod(name, "a", 8, "", json!({}));
+    }
+    world.pod("owner", "b", 8, "", json!({}));
+    world.run(1);
+    assert_eq!(world.evicted.len(), 2);
+    assert!(world.run(2).ends_with("owner"));
+}

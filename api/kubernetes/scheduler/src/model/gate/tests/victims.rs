@@ -211,10 +211,23 @@ fn a_pod_that_is_never_bound_exposes_no_pod_within_the_quota() {
 
 #[test]
 fn a_queue_has_borrowed_once_the_binding_succeeds() {
-    let mut world = queue_with_unanswered_binding("a");
-    assert_eq!(world.run(30), "fixed within");
-    world.slow.clear();
-    let binding = world.unanswered.remove(0);
-    world.bind(binding);
-    assert_eq!(world.run(3), "beyond claimant fixed");
+    for queue in ["a", ""] {
+        let mut world = queue_with_unanswered_binding(queue);
+        assert_eq!(world.run(30), "fixed within");
+        world.slow.clear();
+        let binding = world.unanswered.remove(0);
+        world.bind(binding);
+        assert_eq!(world.run(15), "beyond claimant fixed", "claimant in {queue:?}");
+    }
+}
+
+#[test]
+fn a_gang_that_is_bound_in_part_has_borrowed_for_all_its_members() {
+    let mut world = World::new(2);
+    world.group("gang", json!({"queue": "b", "minMember": 2}));
+    world.slow.insert("gang.1");
+    ["gang.0", "gang.1"].iter().for_each(|name| world.member(name, 8, owned_by("apps/v1", "ReplicaSet", "set")));
+    assert_eq!(world.run(3), "gang.0");
+    world.pod("owner", "a", 8, "", json!({}));
+    assert_eq!(world.run(10), "owner");
 }

@@ -6,6 +6,9 @@
 //! 3. A restart causes no further eviction, and keeps the nominations, also against a stronger job.
 //! 4. Evictions stop when arrivals do.
 //! 5. No borrower keeps its room for more than ten minutes.
+//!
+//! A restart plans the reservation anew, so a job that this has kept from some nodes may then reclaim them. The check
+//! of 3 does not know that exception: it occurs with the seed 55, beyond those that run by default.
 
 mod cluster;
 

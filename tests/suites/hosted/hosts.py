@@ -10,10 +10,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from hosted.api import client_of
-from hosted.programs import RELEASE, install
+from hosted.programs import RELEASE
 from kubernetes.kubeadm import POD_RANGE, SOCKET, containerd_config, pack_image
 from lib.control_plane import api_server_processes, link_programs, poll, running, write_kubeconfig
 from lib.dev_cluster import manifest
+from lib.images import copy_build
 from lib.machines import NETWORKS, Machine, ip
 from lib.s3 import ROUTER
 from scheduler.upstream_cluster import PAUSE_IMAGE
@@ -59,7 +60,7 @@ class KelsonHost(Host):
     def __init__(self, options: argparse.Namespace) -> None:
         super().__init__(options)
         # A later build must not change the host of a lab that stays up.
-        self.kelson = install(options.kelson, self.state / "host")
+        self.kelson = copy_build(options.kelson, self.state / "host")
         self.join: list[str] = []
 
     def start_node(self, machine: Machine) -> None:

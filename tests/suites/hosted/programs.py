@@ -8,7 +8,7 @@ from pathlib import Path
 from hosted.api import run
 from lib.checkout import REPOSITORY, file_digest
 from lib.control_plane import install_from_conda
-from lib.images import libraries
+from lib.images import copy_build
 from lib.releases import release_of
 
 # The version of the kubelets. It is not the newest, so that a cluster with such a node can be upgraded.
@@ -51,22 +51,10 @@ def provide_next_version(folder: Path) -> None:
             (own / name).symlink_to(folder / name)
 
 
-def install(kelson: Path, prefix: Path, name: str = "kelson") -> Path:
-    """Copies a build as a package lays it out, and returns the program."""
-    shutil.rmtree(prefix, ignore_errors=True)
-    (prefix / "bin").mkdir(parents=True)
-    (prefix / "lib/kelson").mkdir(parents=True)
-    run("strip", "-o", prefix / "bin" / name, kelson)
-    for library in libraries(str(kelson.resolve())):
-        if "rocksdb" in Path(library).name:
-            shutil.copy(library, prefix / "lib/kelson")
-    return prefix / "bin" / name
-
-
 def pack_kelson(kelson: Path, archive: Path, name: str = "kelson") -> str:
     """Writes the image `localhost/NAME`, and returns its tag, which differs for each build."""
     prefix = archive.with_suffix("")
-    tag = "build-" + file_digest(install(kelson, prefix, name))[:12]
+    tag = "build-" + file_digest(copy_build(kelson, prefix, name))[:12]
     run("env", "LEVEL=0", sys.executable, REPOSITORY / ".ci/image", prefix, f"localhost/{name}:{tag}", archive)
     shutil.rmtree(prefix)
     return tag

@@ -13,11 +13,12 @@ from hosted.api import is_ready, run, until
 from hosted.diagnosis import print_end, section
 from hosted.hosts import NODES, STORAGE_CLASS
 from hosted.lab import control
-from hosted.programs import NEXT_VERSION, RELEASE, install
+from hosted.programs import NEXT_VERSION, RELEASE
 from hosted.site import DEFAULT, NAMESPACE, Site, Tenant
 from kubernetes.kubeadm import pack_image
 from lib.checkout import REPOSITORY, file_digest
 from lib.dev_cluster import manifest
+from lib.images import copy_build
 from lib.outcomes import passed
 from servers.web_application import request
 
@@ -35,7 +36,7 @@ def node_images(site: Site) -> dict[str, str]:
     """Gives the host's machines an image for each version. It has the application, because there is no registry."""
     options, archive = site.options, site.scratch / "node.tar"
     pack_image(options.kelson, IMAGE, [], site.scratch / "web.tar")
-    tag = file_digest(install(options.kelson, site.scratch / "prefix"))[:12]
+    tag = file_digest(copy_build(options.kelson, site.scratch / "prefix"))[:12]
     images = {}
     for version, programs in {RELEASE.minor: options.programs, NEXT_VERSION: options.programs / NEXT_VERSION}.items():
         images[version] = f"localhost/kelson-node:{version}-{tag}"

@@ -20,7 +20,7 @@ from typing import Any
 from lib.arguments import enter_lab, path_parser, require_root
 from lib.checkout import REPOSITORY
 from lib.control_plane import free_ports, is_isolated, poll, running
-from lib.images import BUSYBOX, libraries
+from lib.images import BUSYBOX, copy_build, libraries
 from lib.machines import Machine
 from lib.outcomes import run_steps
 from scheduler import gang_workloads
@@ -47,8 +47,7 @@ class Site:
 
 def pack_images(options: argparse.Namespace, folder: Path) -> list[Path]:
     """Kelson's image is that of a release, with the name that the chart has by default."""
-    (folder / "prefix/bin").mkdir(parents=True)
-    subprocess.run(["strip", "-o", folder / "prefix/bin/kelson", options.kelson], check=True)
+    copy_build(options.kelson, folder / "prefix")
     version = re.findall(r"^appVersion: (.*)", (CHART / "Chart.yaml").read_text(), re.MULTILINE)[0]
     archives = [folder / "kelson.tar"]
     command = [sys.executable, REPOSITORY / ".ci/image", folder / "prefix", f"localhost/kelson:{version}", archives[0]]

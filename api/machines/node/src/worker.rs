@@ -166,6 +166,7 @@ mod tests {
         let error = present_archives(archives.to_vec(), &layout).unwrap_err().to_string();
         assert!(error.contains("deleted.tar: no such file; correct the path"), "{error}");
 
+        std::fs::create_dir_all(layout.config("")).unwrap();
         layout.write("containerd.toml", "").unwrap();
         assert_eq!(present_archives(archives.to_vec(), &layout).unwrap(), archives[1..]);
     }

@@ -40,7 +40,7 @@ fn run_as_kelson(values: &FlagValues) -> ExitCode {
         return refuse_usage(&error.to_string());
     }
     let Err(error) = log::install(values).and_then(|()| serve(values)) else { return ExitCode::SUCCESS };
-    eprintln!("kelson: {error:#}");
+    kelson_process::log::print_failure(&error);
     ExitCode::FAILURE
 }
 

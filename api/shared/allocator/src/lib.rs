@@ -23,6 +23,18 @@ static ALLOCATOR: thread_cache::ThreadCache = thread_cache::ThreadCache;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Before mimalloc's own constructor, which has the priority 101 and copies the option into its heap.
+#[used]
+#[unsafe(link_section = ".init_array.00100")]
+static BEFORE_MIMALLOC: extern "C" fn() = share_pages;
+
+/// By default a thread takes back each full page of its own in which it frees a block. Tasks move between threads, so
+/// each thread would come to keep nearly empty pages that no other one can fill.
+extern "C" fn share_pages() {
+    // SAFETY: the function writes one of the allocator's own options, which are initialized statically.
+    unsafe { mi_option_set_default(mi_option_page_reclaim_on_free, -1) }
+}
+
 /// Before anything is allocated, since what the allocator has reserved by then stays as it is.
 #[used]
 #[unsafe(link_section = ".init_array")]
@@ -61,9 +73,6 @@ extern "C" fn reserve() {
     // other thread exists before `main`. The memory is fresh, zero, and never unmapped.
     unsafe {
         mi_option_set_enabled_default(mi_option_allow_large_os_pages, true);
-        // By default a thread takes back each full page of its own in which it frees a block. Tasks move between
-        // threads, so each thread would come to keep nearly empty pages that no other one can fill.
-        mi_option_set_default(mi_option_page_reclaim_on_free, -1);
         let access = libc::PROT_READ | libc::PROT_WRITE;
         let kind = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
         // An arena begins at such a boundary. The addresses around it are never touched, and so take no memory.
@@ -95,12 +104,24 @@ pub fn keep_what_is_freed() {
 
 #[cfg(all(test, target_env = "gnu"))]
 mod tests {
+    use std::collections::HashSet;
     use std::sync::Barrier;
 
     #[test]
-    fn pages_are_not_reclaimed_when_a_block_is_freed() {
-        // SAFETY: the function reads one of the allocator's own options.
-        assert_eq!(unsafe { libmimalloc_sys::mi_option_get(super::mi_option_page_reclaim_on_free) }, -1);
+    fn other_threads_fill_the_gaps_that_a_thread_leaves_in_its_full_pages() {
+        const BLOCKS: usize = 16_000;
+        // SAFETY: the function takes a size only. The blocks are never read, and most stay until the process ends.
+        let allocate = |count| Vec::from_iter((0..count).map(|_| unsafe { libmimalloc_sys::mi_malloc(600) }));
+        let mut freed = HashSet::new();
+        for block in allocate(BLOCKS).chunks(8).flat_map(|blocks| &blocks[1..]) {
+            freed.insert(block.addr());
+            // SAFETY: the block is from `mi_malloc`, and is freed once.
+            unsafe { libmimalloc_sys::mi_free(*block) };
+        }
+
+        let count_reused = || allocate(BLOCKS / 2).iter().filter(|block| freed.contains(&block.addr())).count();
+        let reused = std::thread::scope(|scope| scope.spawn(count_reused).join().unwrap());
+        assert!(reused > BLOCKS / 4, "only {reused} of {} blocks are in the gaps", BLOCKS / 2);
     }
 
     /// mimalloc refuses an arena without a word if it is not aligned as its version needs.

@@ -8,12 +8,13 @@ use super::text::Terminal;
 
 impl Report {
     /// The report as JUnit XML. Unconfirmed runs, and those that did not reach their fault, count as skipped,
-    /// as do the two lists of what was left out.
+    /// as do the two lists of what was left out. An interrupted check has an error.
     pub fn junit(&self) -> String {
         let of_clean_runs = self.failures.iter().filter(|failure| !self.runs.iter().any(|run| run.has(failure)));
         let of_clean_runs = Vec::from_iter(of_clean_runs);
         let failures = self.count(Outcome::Failed) + usize::from(!of_clean_runs.is_empty());
-        let errors = self.count(Outcome::Error) + usize::from(!self.has_evidence());
+        let is_inconclusive = of_clean_runs.is_empty() && (self.interrupted || !self.has_evidence());
+        let errors = self.count(Outcome::Error) + usize::from(is_inconclusive);
         let omissions = self.omissions();
         let skipped = self.count(Outcome::Unconfirmed) + self.count(Outcome::NotReached) + omissions.len();
         let time = format!("{:.3}", self.duration.as_secs_f64());
@@ -26,7 +27,7 @@ impl Report {
                     testcase classname=(self.scenario) name="clean runs" {
                         @if let Some(first) = of_clean_runs.first() {
                             failure message=(first.signature()) { (self.explain(&of_clean_runs)) }
-                        } @else if !self.has_evidence() {
+                        } @else if is_inconclusive {
                             error message=(self.verdict()) {}
                         }
                     }

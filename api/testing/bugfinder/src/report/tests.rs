@@ -144,6 +144,7 @@ fn an_interrupted_check_does_not_pass() {
 
     report.interrupted = true;
     assert!(!report.has_passed() && report.text(false).contains("Interrupted. No failure so far ("));
+    assert!(report.junit().contains(" errors=\"1\"") && report.junit().contains("<error message=\"Interrupted."));
 }
 
 #[test]

@@ -209,6 +209,8 @@ pub(super) struct Job {
     pub roster: Roster,
     /// Requests of the running pods that are not lifted.
     pub held: Amounts,
+    /// The part of `held` whose bindings can still fail.
+    pub binding: Amounts,
     pub wait: Option<Wait>,
     /// The key of its backlog and its rank there, while it waits.
     pub listed: Option<(u64, Rank)>,
@@ -287,6 +289,9 @@ impl Jobs {
                 set(&mut job.running, id, is_added);
                 job.roster.set_running(id, member.role, is_added);
                 job.held += amounts;
+                if member.is_binding {
+                    job.binding += amounts;
+                }
                 set(&mut self.running, (job.queue, job.spec.priority, id), is_added);
             }
             Stage::Nominated(node) | Stage::Terminating(node) if is_added => _ = self.in_transit.insert(id, node),
@@ -338,7 +343,11 @@ impl Jobs {
         let Some(job) = self.jobs.get_mut(&member.job) else { return };
         member.is_lifted = is_lifted;
         job.roster.set_running(id, member.role, !is_lifted);
-        job.held += if is_lifted { -member.request } else { member.request };
+        let change = if is_lifted { -member.request } else { member.request };
+        job.held += change;
+        if member.is_binding {
+            job.binding += change;
+        }
         if !member.is_starting {
             self.tolerances.count(&member.stakes, is_lifted);
         }

@@ -132,7 +132,7 @@ impl Victim {
             return Victim::of(jobs, claimant, member, &Victim::pods(jobs, member));
         }
         let alone = Victim::of_copies(jobs, claimant, member, &[member.pod.id], job.running.len())?;
-        Some(Victim { request: job.held, is_surplus: false, ..alone })
+        Some(Victim { request: job.held, binding: job.binding, is_surplus: false, ..alone })
     }
 }
 

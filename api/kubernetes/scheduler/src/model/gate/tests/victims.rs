@@ -223,11 +223,14 @@ fn a_queue_has_borrowed_once_the_binding_succeeds() {
 
 #[test]
 fn a_gang_that_is_bound_in_part_has_borrowed_for_all_its_members() {
-    let mut world = World::new(2);
-    world.group("gang", json!({"queue": "b", "minMember": 2}));
-    world.slow.insert("gang.1");
-    ["gang.0", "gang.1"].iter().for_each(|name| world.member(name, 8, owned_by("apps/v1", "ReplicaSet", "set")));
-    assert_eq!(world.run(3), "gang.0");
-    world.pod("owner", "a", 8, "", json!({}));
-    assert_eq!(world.run(10), "owner");
+    for node in ["n0", "n1"] {
+        let mut world = World::new(2);
+        world.patch(Kind::Node, node, json!({"metadata": {"labels": {"wanted": "yes"}}}));
+        world.group("gang", json!({"queue": "b", "minMember": 2}));
+        world.slow.insert("gang.1");
+        ["gang.0", "gang.1"].iter().for_each(|name| world.member(name, 8, owned_by("apps/v1", "ReplicaSet", "set")));
+        assert_eq!(world.run(3), "gang.0");
+        world.pod("owner", "a", 8, "", json!({"spec": {"nodeSelector": {"wanted": "yes"}}}));
+        assert_eq!(world.run(10), "owner", "on {node}");
+    }
 }

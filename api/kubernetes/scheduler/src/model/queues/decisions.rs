@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kelson_sched::queues::{Ground, Stage, Wait};
+use kelson_sched::queues::{Eviction, Ground, Stage, Wait};
 use kelson_sched::{ClusterEvents, Diagnosis, PodId};
 use rustc_hash::FxHashMap;
 
@@ -38,16 +38,8 @@ impl Model {
         if is_counted {
             self.wake_pods("AssignedPodAdd", ClusterEvents::POD_COUNTED, now);
         }
-        for eviction in outcome.evictions {
-            let cause = match eviction.ground {
-                Ground::Priority => EvictionCause::QueuePriority,
-                Ground::Backfill => EvictionCause::Backfill,
-                Ground::Consolidation => EvictionCause::Consolidation,
-                _ => EvictionCause::Reclaim,
-            };
-            let claimant = self.queues.core.pending(eviction.claimant).next().unwrap_or(eviction.claimant);
-            self.metrics.preempted(Some(eviction.pods.len()));
-            self.evict(claimant, &eviction.pods, cause, now);
+        for evictions in outcome.evictions.chunk_by(|one, next| one.claimant == next.claimant) {
+            self.evict_for_job(evictions, now);
         }
         let mut diagnoses = FxHashMap::default();
         for (job, wait) in &outcome.waits {
@@ -57,6 +49,29 @@ impl Model {
         self.hurry_borrowers(now);
         self.release_partial_gangs(now);
         self.update_queues(now);
+    }
+
+    /// Takes the evictions of one claimant. The gate visits all of its nominees, so it gets each cause only once.
+    fn evict_for_job(&mut self, evictions: &[Eviction], now: u64) {
+        let mut victims: Vec<(EvictionCause, Vec<PodId>)> = Vec::new();
+        for eviction in evictions {
+            let cause = match eviction.ground {
+                Ground::Priority => EvictionCause::QueuePriority,
+                Ground::Backfill => EvictionCause::Backfill,
+                Ground::Consolidation => EvictionCause::Consolidation,
+                _ => EvictionCause::Reclaim,
+            };
+            self.metrics.preempted(Some(eviction.pods.len()));
+            match victims.iter_mut().find(|(known, _)| *known == cause) {
+                Some((_, pods)) => pods.extend(&eviction.pods),
+                None => victims.push((cause, eviction.pods.clone())),
+            }
+        }
+        let job = evictions[0].claimant;
+        let claimant = self.queues.core.pending(job).next().unwrap_or(job);
+        for (cause, pods) in victims {
+            self.evict(claimant, &pods, cause, now);
+        }
     }
 
     /// `diagnoses` has one for each shape, because each examines all nodes.

@@ -144,6 +144,12 @@ impl HeldEvictions {
         Some((id, std::mem::take(&mut self.plans.get_mut(&id)?.evictions)))
     }
 
+    /// Returns the nodes on which a plan makes room for its own claimant.
+    pub fn cleared_nodes(&self, id: PlanId) -> impl Iterator<Item = NodeId> {
+        let rooms = self.plans.get(&id).into_iter().flat_map(|plan| plan.needs.intersection(&plan.frees));
+        rooms.filter_map(|room| if let Room::Node(node) = room { Some(*node) } else { None })
+    }
+
     /// Forgets a plan that goes out.
     pub fn remove(&mut self, id: PlanId) {
         self.take(id);

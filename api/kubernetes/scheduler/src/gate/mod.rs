@@ -7,7 +7,8 @@
 //! 3. An eviction that nothing forces, such as a move or that of a stale gang, neither fails a Job nor breaks a
 //!    disruption budget, and does not take the head of a Ray cluster.
 //! 4. A Job does not fail for giving back what it has borrowed, unless its own failure policy says so.
-//! 5. A queue evicts no pod on the strength of other evictions that their dry runs can still call off.
+//! 5. A queue evicts no pod on the strength of other evictions that their dry runs can still call off, if these free
+//!    its nodes or a part of its own or a parent's share. The shares themselves follow the demand without such victims.
 
 pub mod check;
 pub mod held;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use kelson_sched::queues::{Amounts, Stage};
 use kelson_sched::{ClusterEvents, NodeId, PodId};
 use kelson_wire::kube::Keyed;
+use rustc_hash::FxHashSet;
 
 use crate::binding::{BindingResult, DEFAULT_SCHEDULER, Eviction, EvictionCause, PREEMPTED_IN_MEMORY};
 use crate::gate::check::{Check, Objection, Subject};
@@ -127,7 +128,9 @@ impl Model {
         if let Some(job) = core.member(claimant).and_then(|member| core.spec(member.job)) {
             let nominees = self.nominees(claimant);
             needs = shares(&job.queue);
-            let claimed = nominees.iter().map(|(id, _)| *id).fold(Amounts::default(), request_of);
+            // Nominees of earlier passes have had victims of their own.
+            let new = nominees.iter().map(|(id, _)| *id).filter(|id| !self.queues.shown_nominations.contains_key(id));
+            let claimed = new.fold(Amounts::default(), request_of);
             let left = request + self.gate.held.requested(claimant) - claimed;
             if left.0.iter().all(|amount| *amount <= 0) {
                 refilled.clone_from(&needs);
@@ -161,7 +164,8 @@ impl Model {
 
     /// Releases the evictions of a plan whose checks have passed, unless its claimant no longer waits for them.
     fn release_plan(&mut self, plan: PlanId, mut evictions: Vec<Eviction>, now: u64) {
-        if self.nominees(plan.claimant).is_empty() {
+        let nodes = FxHashSet::from_iter(self.nominees(plan.claimant).into_iter().map(|(_, node)| node));
+        if nodes.is_empty() || self.gate.held.cleared_nodes(plan).any(|node| !nodes.contains(&node)) {
             return self.recall_plan(plan, now);
         }
         self.gate.held.remove(plan);

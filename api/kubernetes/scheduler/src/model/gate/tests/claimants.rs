@@ -261,3 +261,48 @@ fn refused_pods_do_not_delay_a_claimant_with_other_victims() {
     assert_eq!(world.evicted.len(), 2);
     assert!(world.run(2).ends_with("owner"));
 }
+
+#[test]
+fn victims_stay_if_their_claimant_gets_another_node_during_the_check() {
+    let mut world = World::new(2);
+    world.grace_seconds = 60;
+    ["n0", "n1"].iter().for_each(|node| world.pod(&format!("on-{node}"), "guests", 8, node, json!({})));
+    world.pod("owner", "a", 8, "", json!({}));
+    world.model.schedule(100, 0);
+    let slow = world.model.next_check(0).unwrap();
+    let first = slow.bindings[0].node.to_string();
+
+    world.patch(Kind::Node, &first, json!({"spec": {"unschedulable": true}}));
+    world.run(3);
+    assert_eq!(world.evicted.len(), 1);
+    let now = world.now();
+    world.model.check_ended(slow, Ok(()), now);
+    assert_eq!(world.run(3), format!("on-{first}"));
+}
+
+#[test]
+fn an_earlier_nominee_of_a_job_does_not_hide_the_share_that_a_later_plan_frees() {
+    let mut world = World::new(3);
+    world.grace_seconds = 60;
+    world.patch(Kind::Queue, "a", json!({"spec": {"resources": {"gpu": {"quota": 10, "overQuotaWeight": 0}}}}));
+    let priority = |value: i32| json!({"spec": {"priority": value}});
+    world.pod("small", "a", 4, "n0", priority(0));
+    world.pod("fixed0", "", 4, "n0", priority(1000));
+    world.pod("large", "a", 6, "n1", priority(1));
+    world.pod("fixed1", "", 2, "n1", priority(1000));
+    world.pod("within", "b", 4, "n2", priority(0));
+    world.group("job", json!({"queue": "a", "minMember": 1}));
+    world.pod("guest", "guests", 4, "n2", priority(0));
+    world.member("job.running", 0, priority(60));
+    world.run(1);
+    world.member("job.0", 4, priority(60));
+    world.run(2);
+    assert_eq!(world.evicted, ["small"]);
+
+    world.undeletable.insert("large");
+    world.member("job.1", 2, priority(60));
+    world.patch(Kind::Node, "n2", json!({"metadata": {"labels": {"wanted": "yes"}}}));
+    world.pod("later", "a", 4, "", json!({"spec": {"priority": 1, "nodeSelector": {"wanted": "yes"}}}));
+    world.run(3);
+    assert_eq!(world.evicted, ["small"]);
+}

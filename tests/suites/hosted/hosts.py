@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from hosted.api import client_of
+from hosted.balancers import load_balancers
 from hosted.programs import RELEASE
 from kubernetes.kubeadm import POD_RANGE, SOCKET, containerd_config, pack_image
 from lib.control_plane import api_server_processes, link_programs, poll, running, write_kubeconfig
@@ -116,6 +117,7 @@ class UpstreamHost(Host):
         storage = manifest("storage.k8s.io/v1", "StorageClass", STORAGE_CLASS)
         storage |= {"provisioner": "kubernetes.io/no-provisioner", "volumeBindingMode": "WaitForFirstConsumer"}
         self.api.call("POST", "/apis/storage.k8s.io/v1/storageclasses", storage)
+        stack.enter_context(load_balancers(self.api, NODES))
 
         (self.state / "pause").write_text("#!/bin/sh\nexec sleep infinity\n")
         (self.state / "pause").chmod(0o755)

@@ -28,6 +28,8 @@ PORT = 8080
 NODE_NAMESPACE = f"{NAMESPACE}-nodes"
 NODE_OBJECTS = f"/api/v1/namespaces/{NODE_NAMESPACE}"
 OPERATION_SECONDS = 600
+# Each new node takes a volume of the host, and a host without a provisioner does not use one twice.
+VOLUMES = 12
 # The last machine of the host has no pod of the region, and so gets the nodes.
 *CONTROL_MACHINES, NODE_MACHINE = NODES
 
@@ -186,6 +188,7 @@ def exercise(cluster: Tenant) -> None:
 
 def real_pool(site: Site) -> None:
     turn_on(site)
+    control().provide_volumes(VOLUMES)
     name = site.prefix + "real"
     flags = [f"--name={name}", f"--kubernetes-version={RELEASE.minor}", "--location=westus2", "--no-ssh-key"]
     flags += [f"--nodepool-name={POOL}", "--node-count=1", "--node-vm-size=Standard_D2s_v5"]

@@ -257,9 +257,11 @@ def union(forms: dict[int, Structure]) -> Structure:
         if any(other != number for _, _, other in history.values()):
             sys.exit(f"{forms[max(forms)].head}: the releases have different protobuf numbers for {name}")
         required = [minor for minor, field in history.items() if field[1].startswith(f"{name}!")]
-        if 0 < len(required) < len(history):
-            flags, separator, default = line.partition(" default=")
-            line = f"{flags} required={versions.ranges(required)}{separator}{default}"
+        kept = [minor for minor, field in history.items() if "keep" in field[1].split(" ")[2:]]
+        for flag, minors in (("required", required), ("keep", kept)):
+            if 0 < len(minors) < len(history):
+                flags, separator, default = line.partition(" default=")
+                line = f"{flags} {flag}={versions.ranges(minors)}{separator}{default}"
         fields.append((name, line + versions.mark(history, among=forms), number))
     return Structure(forms[max(forms)].head, fields)
 

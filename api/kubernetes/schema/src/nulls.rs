@@ -3,12 +3,13 @@
 //! Stored objects leave them out, so that the rest of the server has one form for "not set". They are added where an
 //! object leaves the server, to its text or to its tree. Both ways have the same result, and adding twice adds nothing.
 
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 
 use serde_json::Value;
 
 use crate::json_scan::{read_elements, read_members, value_end};
 use crate::schema::{self, Field, Shape, Type};
+use crate::versions::{self, RELEASES};
 
 /// Structures below each other at most. It exceeds the depth of all text that the JSON parser reads.
 const MAX_DEPTH: usize = 128;
@@ -18,11 +19,12 @@ const OMITS_CREATION: u32 = 34;
 impl Field {
     /// Whether Kubernetes 1.`minor` writes `null` if the field is not set.
     pub fn is_null_when_unset(&self, minor: u32) -> bool {
+        let is_kept = self.is_kept_in(minor);
         match self.shape {
             Shape::Time if self.name == "creationTimestamp" => minor < OMITS_CREATION,
-            Shape::Time | Shape::MicroTime | Shape::Any => self.keep || !self.optional,
-            Shape::List(_) | Shape::Map(_) | Shape::Bytes => self.keep,
-            _ => self.keep && self.optional,
+            Shape::Time | Shape::MicroTime | Shape::Any => is_kept || !self.optional,
+            Shape::List(_) | Shape::Map(_) | Shape::Bytes => is_kept,
+            _ => is_kept && self.optional,
         }
     }
 }
@@ -36,8 +38,8 @@ struct Plan {
     below: u64,
 }
 
-/// The plan of each structure, before [`OMITS_CREATION`] and from then on.
-static PLANS: LazyLock<[Vec<Plan>; 2]> = LazyLock::new(|| [OMITS_CREATION - 1, OMITS_CREATION].map(plans));
+/// For each release, the plan of each structure.
+static PLANS: [OnceLock<Vec<Plan>>; RELEASES.len()] = [const { OnceLock::new() }; RELEASES.len()];
 
 fn plans(minor: u32) -> Vec<Plan> {
     let mut known = vec![Plan::default(); schema::types().len()];
@@ -49,7 +51,7 @@ fn plans(minor: u32) -> Vec<Plan> {
                 plan.own |= u64::from(field.is_null_when_unset(minor)) << position;
                 plan.below |= u64::from(holds_one) << position;
             }
-            plan
+            Plan { own: plan.own & !ty.absent_in(|| minor), ..plan }
         };
         let next: Vec<Plan> = schema::types().iter().map(plan).collect();
         if next == known {
@@ -60,8 +62,7 @@ fn plans(minor: u32) -> Vec<Plan> {
 }
 
 fn plan_of(ty: &Type, minor: u32) -> Plan {
-    let plan = PLANS[usize::from(minor >= OMITS_CREATION)][ty.index];
-    Plan { own: plan.own & !ty.absent_in(|| minor), ..plan }
+    PLANS[versions::position(minor)].get_or_init(|| plans(minor))[ty.index]
 }
 
 /// The fields whose bits are set, with their positions.
@@ -251,6 +252,19 @@ mod tests {
         let text = r#"{"template":{"metadata":{}}}"#;
         assert_eq!(filled(text, ty, 33), json!({"template": {"metadata": {"creationTimestamp": null}}}));
         assert_eq!(filled(text, ty, 34), json!({"template": {"metadata": {}}}));
+    }
+
+    #[test]
+    fn a_field_is_null_only_in_the_versions_that_do_not_omit_it() {
+        let slice = schema::kind("resource.k8s.io", "v1", "ResourceSlice").unwrap();
+        assert_eq!(filled(r#"{"spec":{}}"#, slice, 34), json!({"spec": {"devices": null}}));
+        assert_eq!(filled(r#"{"spec":{}}"#, slice, 35), json!({"spec": {}}));
+
+        let claim = schema::kind("resource.k8s.io", "v1beta2", "ResourceClaim").unwrap();
+        let with = |result: Value| json!({"status": {"allocation": {"devices": {"results": [result]}}}});
+        let text = with(json!({})).to_string();
+        assert_eq!(filled(&text, claim, 33), with(json!({"adminAccess": null})));
+        assert_eq!(filled(&text, claim, 34), with(json!({})));
     }
 
     #[test]

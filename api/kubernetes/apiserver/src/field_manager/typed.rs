@@ -104,7 +104,8 @@ impl<'a> TypeRef<'a> {
     /// Whether Go's structures have null for this field where stored objects leave it out.
     pub fn is_null_when_absent(self) -> bool {
         let TypeRef::Field(field) = self else { return false };
-        field.keep || field.is_null_when_unset(versions::current())
+        let minor = versions::current();
+        field.is_kept_in(minor) || field.is_null_when_unset(minor)
     }
 
     /// The fields of a structure that are null when absent, as far as the current version has them.

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use serde_json::Value;
 
 use crate::schema::{self, Field, Shape, Type};
+use crate::versions::RELEASES;
 
 /// For each structure, the positions of the fields that are such a list or map, or have one below them.
 static WALKED: LazyLock<Vec<Vec<usize>>> = LazyLock::new(|| {
@@ -22,8 +23,9 @@ static WALKED: LazyLock<Vec<Vec<usize>>> = LazyLock::new(|| {
     }
 });
 
+/// Whether some version always writes this list or map.
 fn is_kept(field: &Field) -> bool {
-    field.keep && matches!(field.shape, Shape::List(_) | Shape::Map(_))
+    matches!(field.shape, Shape::List(_) | Shape::Map(_)) && RELEASES.iter().any(|(minor, _)| field.is_kept_in(*minor))
 }
 
 /// Removes the empty lists and maps that `old` lacks, so that the rules of an update see no change in them.

@@ -27,6 +27,7 @@
 //! | flag | meaning |
 //! |---|---|
 //! | `keep` | written even if it is the zero value |
+//! | `keep=RANGES` | the versions that write the zero value, if they differ in that |
 //! | `omitzero` | a structure that is absent when nothing set it |
 //! | `patch=S`, `patch=S:key` | strategic merge: `merge`, `replace`, `retainKeys`, `merge,retainKeys`; the merge key |
 //! | `list=S` | server-side apply's view of a list: `atomic`, `set` or `map:key,key` |
@@ -88,7 +89,7 @@ pub struct Field {
     pub required: bool,
     /// Whether its zero value differs from its absence.
     pub optional: bool,
-    /// Whether its zero value is written.
+    /// Whether the last version that has it writes its zero value; see [`Field::is_kept_in`].
     pub keep: bool,
     /// How a strategic merge patch treats it.
     pub patch: Patch,
@@ -166,19 +167,22 @@ pub struct Package {
 }
 
 /// Everything that the data files say.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Schema {
     packages: Vec<Package>,
     types: Vec<Type>,
     /// From group, version and kind.
     kinds: FxHashMap<(&'static str, &'static str, &'static str), usize>,
+    /// The fields whose zero value only some versions write. A name is a part of its field's line, so its address
+    /// identifies the field.
+    kept: Vec<(&'static str, VersionSet)>,
 }
 
 /// A mistake in the built-in files leaves an empty schema, which the tests of this module refuse.
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     parse::parse(FILES).unwrap_or_else(|error| {
         tracing::error!(%error, "the built-in schema does not parse");
-        Schema { packages: Vec::new(), types: Vec::new(), kinds: FxHashMap::default() }
+        Schema::default()
     })
 });
 
@@ -282,6 +286,14 @@ impl Type {
     /// Its name in OpenAPI documents: `io.k8s.api.apps.v1.Deployment`.
     pub fn openapi_name(&self) -> String {
         format!("{}.{}", self.package().prefix, self.name)
+    }
+}
+
+impl Field {
+    /// Whether Kubernetes 1.`minor` writes its zero value.
+    pub fn is_kept_in(&self, minor: u32) -> bool {
+        let differing = SCHEMA.kept.iter().find(|(name, _)| std::ptr::eq(*name, self.name));
+        differing.map_or(self.keep, |(_, versions)| versions.contains(minor))
     }
 }
 

@@ -36,6 +36,7 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
     }
     let mut at = None;
     let mut marked = Vec::new();
+    let mut kept = Vec::new();
     for line in files.iter().flat_map(|text| text.lines()) {
         match line.strip_prefix("  ") {
             Some(line) => {
@@ -43,8 +44,8 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
                     at.and_then(|at: usize| types.get_mut(at)).ok_or("a field before the first type")?;
                 let alias = packages[ty.package].alias;
                 let (line, versions) = VersionSet::of_line(line);
-                let field =
-                    field(line, alias, &names, ty).ok_or_else(|| format!("{}: bad field line {line:?}", ty.name))?;
+                let field = field(line, alias, &names, ty, &mut kept)
+                    .ok_or_else(|| format!("{}: bad field line {line:?}", ty.name))?;
                 if versions != VersionSet::ALL {
                     marked.push((ty.index, field.name, versions));
                 }
@@ -70,7 +71,7 @@ pub(super) fn parse(files: &[&'static str]) -> Result<Schema, String> {
             *absent |= u64::from(!versions.contains(*minor)) << position;
         }
     }
-    Ok(Schema { packages, types, kinds })
+    Ok(Schema { packages, types, kinds, kept })
 }
 
 /// Whether Go writes the field if it is not set: a structure by value, or a scalar without `omitempty`.
@@ -113,7 +114,13 @@ fn head(is_kind: bool, rest: &'static str, index: usize, package: usize) -> Type
 
 type Names = FxHashMap<(&'static str, &'static str), usize>;
 
-fn field(line: &'static str, alias: &'static str, names: &Names, owner: &mut Type) -> Option<Field> {
+fn field(
+    line: &'static str,
+    alias: &'static str,
+    names: &Names,
+    owner: &mut Type,
+    kept: &mut Vec<(&'static str, VersionSet)>,
+) -> Option<Field> {
     let (line, default) = match line.split_once(" default=") {
         Some((line, json)) => (line, Some(serde_json::from_str::<Value>(json).ok()?)),
         None => (line, None),
@@ -155,6 +162,7 @@ fn field(line: &'static str, alias: &'static str, names: &Names, owner: &mut Typ
             Some(("list", "set")) => field.list = ListKind::Set,
             Some(("list", text)) => field.list = ListKind::Map(text.strip_prefix("map:")?.split(',').collect()),
             Some(("required", ranges)) => owner.required.push((name, VersionSet::parse(ranges)?)),
+            Some(("keep", ranges)) => kept.push((name, VersionSet::parse(ranges)?)),
             Some(("map", "atomic")) => field.atomic = true,
             _ => return None,
         }

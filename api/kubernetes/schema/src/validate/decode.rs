@@ -397,7 +397,7 @@ fn is_omitted(field: &Field, value: &Value) -> bool {
         Value::Bool(value) => !value,
         Value::Number(number) => number.as_i64() == Some(0) && field.shape != Shape::IntOrString,
         Value::String(text) => text.is_empty() && field.shape != Shape::IntOrString,
-        Value::Array(values) => values.is_empty(),
+        Value::Array(values) => values.is_empty() && !field.is_kept_in(versions::current()),
         Value::Object(values) => values.is_empty() && matches!(field.shape, Shape::Map(_)),
         Value::Null => true,
     }

@@ -5,12 +5,12 @@ import http.client
 import json
 import os
 import subprocess
-import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from lib.background import repeating
 from lib.control_plane import ADDRESS, poll
 
 IMAGE = "kelson.test/busybox:1"
@@ -54,22 +54,15 @@ def fetch(address: str, source: str = "") -> str:
 def continuous_requests(address: str, pages: set[str]) -> Iterator[None]:
     """Requests a page every 100 ms. Fails at the end if one response was none of `pages`."""
     results: list[str] = []
-    done = threading.Event()
 
     def request() -> None:
-        while not done.wait(0.1):
-            try:
-                results.append(fetch(address))
-            except (OSError, http.client.HTTPException) as error:
-                results.append(f"{time.strftime('%T')} {error!r}")
+        try:
+            results.append(fetch(address))
+        except (OSError, http.client.HTTPException) as error:
+            results.append(f"{time.strftime('%T')} {error!r}")
 
-    thread = threading.Thread(target=request)
-    thread.start()
-    try:
+    with repeating(request, 0.1):
         yield
-    finally:
-        done.set()
-        thread.join()
     failed = [result for result in results if result not in pages]
     print(f"  {len(results)} requests, {len(failed)} failed", flush=True)
     assert results and not failed, failed[:10]

@@ -1,12 +1,12 @@
 """The load balancers of a cloud, which Kubernetes' own programs do not have."""
 
 import contextlib
-import threading
 from collections.abc import Iterator
 from ipaddress import IPv4Network
 from typing import Any
 
 from hosted.api import UNAVAILABLE, Api
+from lib.background import repeating
 from lib.machines import ip
 
 # kube-proxy takes the packets for these addresses on each node.
@@ -33,20 +33,12 @@ def route_services(api: Api, nodes: dict[str, str], free: Iterator[str]) -> None
             ip(f"route replace {ingress[0]['ip']} via {nodes[min(serving)]}")
 
 
-@contextlib.contextmanager
-def load_balancers(api: Api, nodes: dict[str, str]) -> Iterator[None]:
+def load_balancers(api: Api, nodes: dict[str, str]) -> contextlib.AbstractContextManager[None]:
     """Serves a cluster meanwhile. `nodes` has the address of each of its nodes."""
-    stop, free = threading.Event(), map(str, ADDRESSES.hosts())
+    free = map(str, ADDRESSES.hosts())
 
     def serve() -> None:
-        while not stop.wait(INTERVAL_SECONDS):
-            with contextlib.suppress(*UNAVAILABLE):
-                route_services(api, nodes, free)
+        with contextlib.suppress(*UNAVAILABLE):
+            route_services(api, nodes, free)
 
-    serving = threading.Thread(target=serve)
-    serving.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        serving.join()
+    return repeating(serve, INTERVAL_SECONDS)

@@ -3,7 +3,6 @@
 import contextlib
 import json
 import sys
-import threading
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from hosted.lab import control
 from hosted.programs import NEXT_VERSION, RELEASE
 from hosted.site import DEFAULT, NAMESPACE, Site, Tenant
 from kubernetes.kubeadm import pack_image
+from lib.background import repeating
 from lib.checkout import REPOSITORY, file_digest
 from lib.dev_cluster import manifest
 from lib.images import copy_build
@@ -111,19 +111,8 @@ def change(cluster: Tenant, *arguments: str) -> None:
 def answering(address: str, page: str) -> Iterator[None]:
     """Fails if a request for the page fails meanwhile."""
     answers: list[bool] = []
-    stop = threading.Event()
-
-    def ask() -> None:
-        while not stop.wait(0.2):
-            answers.append(request(address, "/", 5) == page)
-
-    asking = threading.Thread(target=ask)
-    asking.start()
-    try:
+    with repeating(lambda: answers.append(request(address, "/", 5) == page), 0.2):
         yield
-    finally:
-        stop.set()
-        asking.join()
     print(f"{sum(answers)} of {len(answers)} requests got the page", flush=True)
     assert answers and all(answers)
 

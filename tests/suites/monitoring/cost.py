@@ -6,12 +6,11 @@ Two runs of a load differ by more than this share, so it is counted in the stack
 import contextlib
 import re
 import subprocess
-import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from lib.background import repeating
 from lib.control_plane import answers, poll, running
 from lib.figures import check_target
 
@@ -26,10 +25,9 @@ PARTS = {
 }
 
 
-def scrape(urls: Sequence[str], stop: threading.Event) -> None:
-    while not stop.wait(SCRAPE_SECONDS):
-        if failed := [url for url in urls if not answers(url)]:
-            raise ConnectionError(f"cannot scrape {', '.join(failed)}")
+def scrape(urls: Sequence[str]) -> None:
+    if failed := [url for url in urls if not answers(url)]:
+        raise ConnectionError(f"cannot scrape {', '.join(failed)}")
 
 
 @contextlib.contextmanager
@@ -38,14 +36,8 @@ def sampled(pids: Iterable[int], urls: Sequence[str], samples: Path) -> Iterator
     poll(lambda: all(map(answers, urls)), "the pages of metrics")
     command = ["perf", "record", "--event=cpu-clock", f"--freq={SAMPLES_PER_SECOND}", "--call-graph=dwarf"]
     command += ["--no-buildid", f"--pid={','.join(map(str, pids))}", f"--output={samples}"]
-    stop = threading.Event()
-    with running(command, samples.with_suffix(".log")), ThreadPoolExecutor() as threads:
-        scraper = threads.submit(scrape, urls, stop)
-        try:
-            yield
-        finally:
-            stop.set()
-        scraper.result()
+    with running(command, samples.with_suffix(".log")), repeating(lambda: scrape(urls), SCRAPE_SECONDS):
+        yield
 
 
 def is_small(samples: Path) -> bool:

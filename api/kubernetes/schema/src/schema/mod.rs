@@ -27,7 +27,7 @@
 //! | flag | meaning |
 //! |---|---|
 //! | `keep` | written even if it is the zero value |
-//! | `keep=RANGES` | the versions that write the zero value, if they differ in that |
+//! | `keep=RANGES` | the versions that write the zero value, if they differ in that; not for a scalar or map |
 //! | `omitzero` | a structure that is absent when nothing set it |
 //! | `patch=S`, `patch=S:key` | strategic merge: `merge`, `replace`, `retainKeys`, `merge,retainKeys`; the merge key |
 //! | `list=S` | server-side apply's view of a list: `atomic`, `set` or `map:key,key` |

@@ -114,6 +114,11 @@ fn head(is_kind: bool, rest: &'static str, index: usize, package: usize) -> Type
 
 type Names = FxHashMap<(&'static str, &'static str), usize>;
 
+/// Whether decoding follows `keep=RANGES` for the field. For the other shapes it reads only `Field::keep`.
+fn may_differ_in_keep(field: &Field) -> bool {
+    field.optional || field.shape == Shape::Any || (matches!(field.shape, Shape::List(_)) && !field.keep)
+}
+
 fn field(
     line: &'static str,
     alias: &'static str,
@@ -162,7 +167,7 @@ fn field(
             Some(("list", "set")) => field.list = ListKind::Set,
             Some(("list", text)) => field.list = ListKind::Map(text.strip_prefix("map:")?.split(',').collect()),
             Some(("required", ranges)) => owner.required.push((name, VersionSet::parse(ranges)?)),
-            Some(("keep", ranges)) => kept.push((name, VersionSet::parse(ranges)?)),
+            Some(("keep", ranges)) if may_differ_in_keep(&field) => kept.push((name, VersionSet::parse(ranges)?)),
             Some(("map", "atomic")) => field.atomic = true,
             _ => return None,
         }

@@ -85,6 +85,8 @@ fn refuses_a_broken_file() {
     for (text, want) in [
         ("package a b v1\n\ntype T\n  x Nowhere\n", "T: bad field line"),
         ("package a b v1\n\ntype T\n  x string what\n", "T: bad field line"),
+        ("package a b v1\n\ntype T\n  x string keep=-34\n", "T: bad field line"),
+        ("package a b v1\n\ntype T\n  x []string keep keep=35-\n", "T: bad field line"),
         ("type T\n", "a type before"),
         ("package a b v1\ntype T\ntype T\n", "twice"),
     ] {

@@ -1,6 +1,9 @@
+use std::collections::BTreeMap;
+
 use serde_json::json;
 
 use super::*;
+use crate::features::FeatureGates;
 use crate::schema;
 
 fn deployment() -> &'static Type {
@@ -17,6 +20,16 @@ fn bytes_can_be_a_list_of_numbers() {
     decode(&mut secret, schema::kind("", "v1", "Secret").unwrap()).unwrap();
     assert_eq!(secret["data"]["k"], "aGkA");
     assert!(decode_error(("", "v1", "Secret"), json!({"data": {"k": [256]}})).contains("cannot unmarshal"));
+}
+
+#[test]
+fn an_empty_list_stays_only_in_the_versions_that_write_it() {
+    for (minor, want) in [(34, Some(&json!([]))), (35, None)] {
+        let mut slice = json!({"spec": {"devices": []}});
+        let ty = schema::kind("resource.k8s.io", "v1", "ResourceSlice").unwrap();
+        FeatureGates::new(minor, &BTreeMap::new()).unwrap().sync_scope(|| decode(&mut slice, ty)).unwrap();
+        assert_eq!(slice["spec"].get("devices"), want, "1.{minor}");
+    }
 }
 
 #[test]

@@ -1,5 +1,9 @@
 //! Certificates and restrictions of clients in a migration.
 
+use std::io::Read;
+use std::net::{Shutdown, TcpStream};
+use std::time::{Duration, Instant};
+
 use tempfile::TempDir;
 
 use super::super::certificates::Authority;
@@ -124,4 +128,46 @@ fn a_restriction_of_clients_holds_or_is_refused() {
     files.read(&etcd, "").unwrap();
     files.read(&ours, "").unwrap_err();
     ours.group.members[0].program.as_mut().unwrap().wait_for(OPEN, START);
+}
+
+/// Starts the member while etcd is stopped, so that its relay has not checked etcd.
+fn restarted(mut ours: Members, mut etcd: Members) -> (Members, Members) {
+    ours.group.kill(0);
+    etcd.group.kill(0);
+    (ours.started(), etcd.started())
+}
+
+/// Opens 100 connections at once. Returns the seconds until the relay has ended all of them.
+fn connect_in_a_burst(ours: &Members) -> u64 {
+    let began = Instant::now();
+    let address = ours.url(0).replace("https://", "");
+    let connections = Vec::from_iter((0..100).map(|_| TcpStream::connect(&address).unwrap()));
+    for mut connection in connections {
+        connection.shutdown(Shutdown::Write).unwrap();
+        connection.set_read_timeout(Some(Duration::from_secs(START))).unwrap();
+        connection.read_to_end(&mut Vec::new()).unwrap();
+    }
+    began.elapsed().as_secs()
+}
+
+#[test]
+fn clients_that_connect_at_once_share_one_check_of_etcd() {
+    const CHECK: &str = "client didn't provide a certificate";
+    const CHECK_TIMEOUT_SECONDS: u64 = 2;
+    let files = Certificates::new();
+    let Some(etcd) = files.etcd(CLIENT_AUTH) else { return };
+    let ours = files.following(&etcd, CLIENT_AUTH).started();
+    ours.wait_for_copy(1);
+
+    let (ours, mut etcd) = restarted(ours, etcd);
+    let seconds = connect_in_a_burst(&ours);
+    let program = etcd.group.members[0].program.as_mut().unwrap();
+    program.wait_for(CHECK, START);
+    let checks = program.output().matches(CHECK).count() as u64;
+    assert!(checks <= 1 + seconds / CHECK_TIMEOUT_SECONDS, "{checks} checks in {seconds} s");
+    files.read(&ours, CLIENT).unwrap();
+
+    let (ours, etcd) = restarted(ours, etcd);
+    etcd.group.signal(0, libc::SIGSTOP);
+    assert!(connect_in_a_burst(&ours) < 50 * CHECK_TIMEOUT_SECONDS, "the clients have checked in turn");
 }

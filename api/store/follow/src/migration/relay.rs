@@ -134,8 +134,8 @@ struct Endpoint {
     url: String,
     /// When it left a client without an answer, unless it has answered one since.
     silent: Mutex<Option<Instant>>,
-    /// When it was checked, and whether it admitted a client without a certificate.
-    checked: Mutex<Option<(Instant, bool)>>,
+    /// When its last check ended, and whether it admitted a client without a certificate. Locked during a check.
+    checked: tokio::sync::Mutex<Option<(Instant, Result<bool, io::ErrorKind>)>>,
 }
 
 impl Upstream {
@@ -177,17 +177,23 @@ impl Upstream {
         timeout(self.options.connect_timeout, connect(&endpoint.url)).await?
     }
 
+    /// Clients that arrive during a check share its result, because one kube-apiserver opens some 70 connections at
+    /// once. That includes a failure, so that they do not wait for one timeout after another.
     async fn admits_anyone(&self, endpoint: &Endpoint) -> io::Result<bool> {
-        let known = endpoint.checked.lock().filter(|(at, _)| at.elapsed() < CHECK_INTERVAL);
-        if let Some((_, is_open)) = known {
-            return Ok(is_open);
+        let arrived = Instant::now();
+        let mut checked = endpoint.checked.lock().await;
+        if let Some((ended, known)) = *checked
+            && (ended >= arrived || (known.is_ok() && ended.elapsed() < CHECK_INTERVAL))
+        {
+            return Ok(known?);
         }
-        let is_open = tls::admits_anyone(&self.options, &endpoint.url).await?;
-        *endpoint.checked.lock() = Some((Instant::now(), is_open));
-        if is_open {
+
+        let answer = tls::admits_anyone(&self.options, &endpoint.url).await;
+        *checked = Some((Instant::now(), answer.as_ref().copied().map_err(io::Error::kind)));
+        if matches!(answer, Ok(true)) {
             tracing::warn!("a member of etcd gets no clients: {}", tls::open_endpoint(&endpoint.url));
         }
-        Ok(is_open)
+        answer
     }
 
     /// Copies in both directions, and notes whether `endpoint` answers.

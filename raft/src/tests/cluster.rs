@@ -91,8 +91,10 @@ async fn a_campaign_elects_a_leader_before_the_election_timeout() {
     let longest = cluster.node(THREE.into_iter().max_by_key(|id| cluster.node(*id).status().index).unwrap());
     let term = longest.status().term;
     let campaign = async || {
-        let is_begun = longest.status().term > term;
-        if is_begun { Ok(()) } else { longest.campaign().await.and(Err(Error::NoLeader)) }
+        longest.campaign().await?;
+        // Each campaign starts a new pre-vote. Without a pause they queue up on a slow machine, ahead of the answers.
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        if longest.status().term > term { Ok(()) } else { Err(Error::NoLeader) }
     };
     insist("an election", Error::NoLeader, campaign).await.unwrap();
     eventually("a leader", || longest.is_leader()).await;

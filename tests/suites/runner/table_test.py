@@ -143,8 +143,10 @@ class TableTest(unittest.TestCase):
 
     def test_the_totals_of_other_runners_are_read(self) -> None:
         summary = "     Summary [ 9.1s] 12 tests run: 9 passed (1 slow), 2 failed, 1 timed out, 40 skipped\n"
+        interrupted = summary.replace("12 tests", "12/30 tests")
         for name, output, totals in [
             ("test", summary, "9 of 12"),
+            *((name, interrupted, "9 of 12") for name in ["test", "test-long", "portability-test"]),
             ("test-long", summary + "test result: ok. 5 passed; 0 failed; 0 ignored\n", "14 of 17"),
             ("loom", "test result: FAILED. 3 passed; 1 failed; 0 ignored\n", "3 of 4"),
             ("sim", "replay: make sim SEED=4\n100 seeds in 3 s: 9\n1 seeds found something: [4]\n", "99 of 100"),

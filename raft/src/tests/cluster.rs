@@ -92,9 +92,9 @@ async fn a_campaign_elects_a_leader_before_the_election_timeout() {
     let term = longest.status().term;
     let campaign = async || {
         longest.campaign().await?;
-        // Each campaign starts a new pre-vote. Without a pause they queue up on a slow machine, ahead of the answers.
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        if longest.status().term > term { Ok(()) } else { Err(Error::NoLeader) }
+        // Each campaign starts a new pre-vote. One in each poll would queue up on a slow machine, ahead of the answers.
+        let begun = eventually("a new term", || longest.status().term > term);
+        tokio::time::timeout(Duration::from_millis(100), begun).await.map_err(|_| Error::NoLeader)
     };
     insist("an election", Error::NoLeader, campaign).await.unwrap();
     eventually("a leader", || longest.is_leader()).await;

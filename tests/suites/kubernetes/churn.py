@@ -1,5 +1,6 @@
 """A million objects with names, labels and keys of their own come and go in `kelson dev`. Its memory stays flat."""
 
+import base64
 import json
 import re
 import statistics
@@ -7,6 +8,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -16,7 +18,10 @@ from lib.control_plane import Connection, is_isolated, poll, restart_isolated, r
 from lib.figures import check_target
 
 URL = "https://127.0.0.1:6443"
+STORE = "http://127.0.0.1:2379"
 ROUND_OBJECTS = 10_000
+# Revisions by which a watcher is behind. A round has more, and its history is kept for at least ten seconds.
+LAG = 15_000
 # The watch cache keeps five minutes of history. Until that is full, it holds more and more of the allocator's pages.
 WARM_UP_SECONDS = 330
 # Allowed growth of the resident memory from the first quarter of the rounds to the last.
@@ -76,6 +81,19 @@ def come_and_go(flood: Path, token: str, kind: Kind, count: int) -> None:
     connection.send("DELETE", f"{CORE}/events")
 
 
+def watch_from_behind() -> None:
+    """The store's ring of events grows to its limit once watchers have missed it. Under load that happens at any time,
+    and would look like a leak of about 50 MiB. So each round has such a watcher, from the warm-up on."""
+    zero = base64.b64encode(b"\0").decode()
+    with urllib.request.urlopen(f"{STORE}/v3/kv/range", json.dumps({"key": zero}).encode(), timeout=60) as answer:
+        revision = int(json.load(answer)["header"]["revision"])
+    watch = {"create_request": {"key": zero, "range_end": zero, "start_revision": max(revision - LAG, 1)}}
+    with urllib.request.urlopen(f"{STORE}/v3/watch", json.dumps(watch).encode(), timeout=60) as stream:
+        # The first message confirms the watch. The second has events, or says that they are compacted.
+        stream.readline()
+        stream.readline()
+
+
 def resident_mib(pid: int) -> int:
     return int(re.findall(r"RssAnon:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) // 1024
 
@@ -110,6 +128,7 @@ def main() -> bool:
                 is_warm = time.monotonic() >= warm
                 for kind in KINDS:
                     come_and_go(flood, token, kind, ROUND_OBJECTS * kind.percent // 100)
+                watch_from_behind()
                 size = resident_mib(kelson.pid)
                 if is_warm:
                     sizes.append(size)

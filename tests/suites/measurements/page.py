@@ -48,8 +48,10 @@ class Page:
         self.entries = entries
         self.results = results
         by_time = sorted(results.values(), key=lambda result: result.began)
-        # The page is about the last measured program. Its first result has the earliest commit with those sources.
-        product = max(by_time, key=lambda one: (one.profile == "dist", bool(one.figures), one.began)).product
+        # The page is about the last program that the gate has measured, because periodic suites run before it. The
+        # first result has the earliest commit with those sources.
+        of_gate = {one.suite for one in by_time if one.figures and entries[one.suite].check == GATE}
+        product = max(by_time, key=lambda one: (one.profile == "dist", one.suite in of_gate, one.began)).product
         self.current = {result.suite: result for result in by_time if result.product == product}
         self.first = next(iter(self.current.values()))
 

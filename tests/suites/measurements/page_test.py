@@ -70,6 +70,12 @@ class PageTest(unittest.TestCase):
         self.assertIn("figure of overload", page)
         self.assertIn("| `oidc` | passed (other build) |", page)
 
+    def test_figures_of_the_gate_outlive_those_of_a_later_periodic_suite(self) -> None:
+        page = render(measured("overload", "old", began="1"), measured("churn", "new", began="2"))
+        self.assertIn("figure of overload", page)
+        self.assertNotIn("figure of churn", page)
+        self.assertIn("| `churn` | passed (other build) |", page)
+
     def test_a_failure_stands_beside_its_figures(self) -> None:
         page = render(replace(measured("overload", "new", began="1"), status=Status.FAILED, failed=2))
         self.assertIn("figure of overload |\n\nA check of `overload` has failed.", page)

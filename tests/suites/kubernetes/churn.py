@@ -22,8 +22,6 @@ STORE = "http://127.0.0.1:2379"
 ROUND_OBJECTS = 10_000
 # Revisions by which a watcher is behind. A round has more, and its history is kept for at least ten seconds.
 LAG = 15_000
-# The ring reaches its limit after two misses.
-LAGGING_ROUNDS = 4
 # The watch cache keeps five minutes of history. Until that is full, it holds more and more of the allocator's pages.
 WARM_UP_SECONDS = 330
 # Allowed growth of the resident memory from the first quarter of the rounds to the last. As a ratio, it would grow
@@ -84,14 +82,9 @@ def come_and_go(flood: Path, token: str, kind: Kind, count: int) -> None:
     connection.send("DELETE", f"{CORE}/events")
 
 
-def run_round(flood: Path, token: str) -> None:
-    for kind in KINDS:
-        come_and_go(flood, token, kind, ROUND_OBJECTS * kind.percent // 100)
-
-
 def watch_from_behind() -> None:
-    """The store's ring of events grows to its limit once watchers have missed it. Under load that happens at any time,
-    and would look like a leak of about 50 MiB. So the warm-up begins with such watchers."""
+    """The store's ring of events grows when a watcher misses it. Under load that can happen at any time, and would
+    look like a leak. So each round of the warm-up has such a watcher."""
     zero = base64.b64encode(b"\0").decode()
     with urllib.request.urlopen(f"{STORE}/v3/kv/range", json.dumps({"key": zero}).encode(), timeout=60) as answer:
         revision = int(json.load(answer)["header"]["revision"])
@@ -132,15 +125,15 @@ def main() -> bool:
             poll(lambda: connection.succeeds("POST", definitions, DEFINITION), "the rights of the user")
             poll(lambda: all(connection.succeeds("GET", kind.path) for kind in KINDS), "the custom resource")
             warm = time.monotonic() + options.warm_up
-            for _ in range(LAGGING_ROUNDS):
-                run_round(flood, token)
-                watch_from_behind()
             while len(sizes) < rounds:
                 is_warm = time.monotonic() >= warm
-                run_round(flood, token)
+                for kind in KINDS:
+                    come_and_go(flood, token, kind, ROUND_OBJECTS * kind.percent // 100)
                 size = resident_mib(kelson.pid)
                 if is_warm:
                     sizes.append(size)
+                else:
+                    watch_from_behind()
                 print(f"round {len(sizes)} of {rounds}" if is_warm else "warm-up", f"{size} MiB", sep=": ", flush=True)
 
     quarter = rounds // 4

@@ -1,7 +1,8 @@
 """Fills template.md with results.
 
 `{{NAME...}}` stands for the figures of these entries, `{{build}}` for the build and the machine, and `{{gate}}` and
-`{{periodic}}` for the totals of these checks. A line with a plot stays only if the figures before it were measured.
+`{{periodic}}` for the totals of these checks. A line with a plot stays only if the figures before it were measured,
+and its file exists.
 """
 
 import re
@@ -23,7 +24,7 @@ TEMPLATE = Path(__file__).with_name("template.md")
 NOTES = Path(__file__).with_name("notes.toml")
 PAGE = REPOSITORY / "docs/reference/measurements.md"
 IMAGES = REPOSITORY / "docs/images"
-PLACEHOLDER = re.compile(r"\{\{(?P<names>[^}]+)\}\}(?P<plot>\n\n!\[.*)?")
+PLACEHOLDER = re.compile(r"\{\{(?P<names>[^}]+)\}\}(?P<plot>\n\n!\[.*/(?P<file>[\w.-]+)\))?")
 
 
 def paragraph(text: str) -> str:
@@ -56,15 +57,15 @@ class Page:
         self.first = next(iter(self.current.values()))
 
     def build(self) -> str:
-        machines = " or ".join(sorted({result.machine for result in self.current.values() if result.figures}))
+        machines = " or ".join(sorted({result.machine for result in self.results.values() if result.figures}))
         return paragraph(
-            f"All figures come from one release build of Kelson {self.first.version}, which can be older than the "
-            f"current sources, on {machines or self.first.machine}."
+            f"The figures come from release builds of Kelson {self.first.version} on {machines or self.first.machine}. "
+            "Their sources are those that the gate last measured, unless a note below the table says otherwise."
         )
 
     def figures(self, names: list[str], plot: str) -> str:
         """Tables with the same heading become one."""
-        measured = [self.current[name] for name in names if name in self.current and self.current[name].figures]
+        measured = [self.results[name] for name in names if name in self.results and self.results[name].figures]
         merged: dict[tuple[str, ...], list[list[str]]] = defaultdict(list)
         for result in measured:
             for table in tables_of(result):
@@ -73,8 +74,10 @@ class Page:
         parts = [markdown_table(heading, rows) for heading, rows in merged.items() if rows]
         if failed := [result.suite for result in measured if result.status != Status.PASSED]:
             parts.append(f"A check of {listed(failed)} has failed.")
+        if others := [result.suite for result in measured if result.suite not in self.current]:
+            parts.append(paragraph(f"The figures of {listed(others)} come from another build of this version."))
         if missing := [name for name in names if name not in {result.suite for result in measured}]:
-            parts.append(paragraph(f"This build has no figures from {listed(missing)}."))
+            parts.append(paragraph(f"This version has no figures from {listed(missing)}."))
         return "\n\n".join(parts) + (plot if measured else "")
 
     def suites(self, check: str) -> str:
@@ -112,7 +115,8 @@ class Page:
                 case ["periodic"]:
                     return self.suites(PERIODIC)
                 case names:
-                    return self.figures(names, found["plot"] or "")
+                    has_plot = found["plot"] and (IMAGES / found["file"]).exists()
+                    return self.figures(names, found["plot"] if has_plot else "")
 
         return PLACEHOLDER.sub(replacement, TEMPLATE.read_text())
 
@@ -126,11 +130,11 @@ def publish(release: Release) -> None:
     if not results:
         sys.exit("this version has no results; run `make release-check`")
 
-    page = Page(release.entries, results)
-    text = page.render()
-    for result in page.current.values():
+    for result in results.values():
         for name, plot in result.plots.items():
             (IMAGES / name).write_text(plot)
+    page = Page(release.entries, results)
+    text = page.render()
     write_record(results.values())
     PAGE.write_text(text)
     print(f"{len(results)} of {len(release.entries)} entries have results; commit {RECORD}, {PAGE} and the plots")

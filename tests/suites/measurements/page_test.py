@@ -1,8 +1,11 @@
 """The page of measurements follows from the recorded results."""
 
+import tempfile
 import tomllib
 import unittest
 from dataclasses import replace
+from pathlib import Path
+from unittest import mock
 
 from measurements.benchmarks import ratio, ratios_of
 from measurements.page import NOTES, PAGE, PLACEHOLDER, TEMPLATE, Page
@@ -28,6 +31,10 @@ class PageTest(unittest.TestCase):
     def test_the_page_is_that_of_the_record(self) -> None:
         self.assertEqual(PAGE.read_text(), render(*read_record().values()), "run `make measurements`")
 
+    def test_the_page_has_all_text_of_the_template(self) -> None:
+        text = [line for line in TEMPLATE.read_text().splitlines() if not line.startswith(("{{", "!["))]
+        self.assertEqual(set(text) - set(render(*read_record().values()).splitlines()), set())
+
     def test_only_a_ratio_that_is_printed_below_1_is_bold(self) -> None:
         self.assertEqual([ratio(value) for value in (0.99, 0.9999, 1.5, None)], ["**0.99**", "1", "1.5", ""])
 
@@ -47,14 +54,20 @@ class PageTest(unittest.TestCase):
         notes = tomllib.loads(NOTES.read_text())
         self.assertEqual({*SHOWN, *notes["scope"]} - set(ENTRIES), {"build", "gate", "periodic"})
 
-    def test_figures_and_plots_of_another_program_are_left_out(self) -> None:
+    def test_figures_of_another_program_are_marked(self) -> None:
         page = render(measured("bench-load", "old", began="1"), measured("overload", "new", began="2"))
         self.assertIn("| `overload` | passed |", page)
         self.assertIn("figure of overload", page)
         self.assertIn("| `bench-load` | passed (other build) |", page)
         self.assertIn("Another build accounts for 1 of the passes.", page)
-        self.assertNotIn("figure of bench-load", page)
-        self.assertNotIn("load.svg", page)
+        self.assertIn("figure of bench-load |\n\nThe figures of `bench-load` come from another build", page)
+        self.assertNotIn("The figures of `overload`", page)
+
+    def test_a_plot_needs_its_figures_and_its_file(self) -> None:
+        self.assertIn("load.svg", render(measured("bench-load", "new", began="1")))
+        self.assertNotIn("load.svg", render(measured("overload", "new", began="1")))
+        with tempfile.TemporaryDirectory() as empty, mock.patch("measurements.page.IMAGES", Path(empty)):
+            self.assertNotIn("load.svg", render(measured("bench-load", "new", began="1")))
 
     def test_figures_outlive_later_tests_of_the_sources(self) -> None:
         simulation = replace(measured("sim", "new", began="2"), profile="dev", figures=[])
@@ -70,10 +83,11 @@ class PageTest(unittest.TestCase):
         self.assertIn("figure of overload", page)
         self.assertIn("| `oidc` | passed (other build) |", page)
 
-    def test_figures_of_the_gate_outlive_those_of_a_later_periodic_suite(self) -> None:
+    def test_a_later_periodic_suite_does_not_change_the_build_of_the_page(self) -> None:
         page = render(measured("overload", "old", began="1"), measured("churn", "new", began="2"))
         self.assertIn("figure of overload", page)
-        self.assertNotIn("figure of churn", page)
+        self.assertNotIn("The figures of `overload`", page)
+        self.assertIn("figure of churn |\n\nThe figures of `churn` come from another build", page)
         self.assertIn("| `churn` | passed (other build) |", page)
 
     def test_a_failure_stands_beside_its_figures(self) -> None:
